@@ -122,7 +122,8 @@ fn repeats(fleet: &Fleet, facts: &dyn Facts, name: &str, bundle: &Bundle, releas
     Some(keeps_all && adds_nothing)
 }
 
-/// Whether the bundle would take objects over from one whose withdrawn content is lost. Its next goal counts as a fix.
+/// Whether `bundle` would take objects over from a bundle whose withdrawn content is lost. This withdraws `bundle` only
+/// once, so that the next commit to it can be a fix.
 fn may_repeat_lost(
     fleet: &Fleet,
     facts: &dyn Facts,

@@ -1,4 +1,4 @@
-//! The 24 hours in which the deletion guard counts deletions. Only a confirmed time moves them on.
+//! The 24 hours in which the deletion guard counts deletions. They advance only while the leader trusts its clock.
 //!
 //! | the leader's time | the window starts after | a new deletion is dated |
 //! |---|---|---|

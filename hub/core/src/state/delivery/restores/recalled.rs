@@ -56,7 +56,7 @@ pub struct Recalled {
     pub(super) untold: Option<(u64, Bits)>,
     /// Whether an operator or a rollout has decided anything about the bundle since the recovery.
     is_outdated: bool,
-    /// That of the withdrawn goal in the newest receipt.
+    /// The variant of the withdrawn release that the newest receipt names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::state::delivery) withdrawn_variant: Option<Digest>,
 }
@@ -80,7 +80,7 @@ impl Proofs {
         self.recalled.as_deref().filter(|recalled| !recalled.is_outdated)
     }
 
-    /// Whether the newest word about the bundle is a receipt that names a withdrawn goal.
+    /// Whether a receipt names a withdrawn release, and the hub has decided nothing about the bundle since its recovery.
     pub(crate) fn recalls_withdrawal(&self) -> bool {
         self.recalled().is_some_and(|recalled| recalled.withdrawn_variant.is_some())
     }

@@ -161,7 +161,7 @@ pub(in crate::state::delivery) fn record_withdrawal(
     }));
 }
 
-/// The same for a release that Git no longer asks for in this bundle.
+/// Records a withdrawn release that Git no longer asks for in this bundle.
 pub(in crate::state::delivery) fn record_former_withdrawal(
     delivery: &Delivery,
     bundle: &mut Bundle,
