@@ -76,6 +76,8 @@ pub(super) struct BundlePlan<'a> {
     pub(super) withdrawn_in: Option<String>,
     /// Offline clusters whose assignment Git has taken back. It is parked unless they get another.
     pub(super) taken_back: RoaringBitmap,
+    /// The bundle has left Git, and other bundles' goals decide whether an undeclared cluster keeps it.
+    may_be_replaced: bool,
 }
 
 impl<'a> BundlePlan<'a> {
@@ -106,6 +108,7 @@ impl<'a> BundlePlan<'a> {
             head_start: HeadStart::default(),
             withdrawn_in: None,
             taken_back: RoaringBitmap::new(),
+            may_be_replaced: false,
         }
     }
 
@@ -146,8 +149,16 @@ impl<'a> BundlePlan<'a> {
         self.holds.add(Reason::Transfer, awaiting_rendering);
         // Two removals always need approval: a bundle that left Git together with the cluster's declaration, as in an
         // emptied repository, and a bundle that a cluster reported after a recovery but has no goal for, which the hub
-        // may have forgotten.
-        let needs_approval = (undeclared | (&bundle.assignments.discovered().0 - &self.members.targeted)) & available;
+        // may have forgotten. If other bundles take all its objects over, Git accounts for it.
+        let is_handover = |cluster: &ClusterId| {
+            removals.get(cluster).is_some_and(|removals| {
+                removals.objects.is_empty() && removals.kept.is_empty() && !removals.transferred.is_empty()
+            })
+        };
+        let reported = &bundle.assignments.discovered().0 - &self.members.targeted;
+        let forgotten: RoaringBitmap = reported.into_iter().filter(|cluster| !is_handover(cluster)).collect();
+        let needs_approval = (undeclared | forgotten) & available;
+        self.may_be_replaced = !bundle.declaration.declared() && !undeclared.is_disjoint(&self.members.deployed);
         let changes_stage = |cluster: ClusterId| {
             bundle.goals.is_in_other_stage(cluster)
                 && removals.get(&cluster).is_some_and(|removals| removals.objects.is_empty())
@@ -264,6 +275,7 @@ impl<'a> BundlePlan<'a> {
         let reasons =
             [Reason::Owned, Reason::Transfer, Reason::TransferLeftBehind, Reason::Dependent, Reason::MissingContent];
         self.fallback.awaits_other_bundle
+            || self.may_be_replaced
             || reasons.into_iter().any(|reason| !self.holds.of(reason).is_empty())
             || self.removals.iter().any(waits)
     }

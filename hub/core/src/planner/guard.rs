@@ -8,6 +8,7 @@ mod possible_transfer;
 mod queued_transfers;
 mod removal_cache;
 mod sparing;
+mod undeclared;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,10 +25,11 @@ pub use queued_transfers::{Claim, QueuedTransfers};
 pub use removal_cache::RemovalCache;
 pub(crate) use removal_cache::have_new_owners;
 pub(super) use sparing::{spare_in_rollback, still_kept};
+pub use undeclared::keeps_assignment;
 
 use crate::limits;
 use crate::state::command::BundleMoves;
-use crate::state::{Bundle, Cluster, ClusterId, Fleet, GuardWindow, PairId};
+use crate::state::{Bundle, ClusterId, Fleet, GuardWindow, PairId};
 pub use crate::state::{held, held_digest};
 
 /// Identifies the kinds, namespaces and names of a variant's objects. A move between equal sets removes nothing.
@@ -121,12 +123,6 @@ pub fn removals_for(
     facts: &dyn Facts,
 ) -> Option<Arc<Removals>> {
     RemovalCache::new(fleet, facts).for_clusters(name, bundle, [cluster]).remove(&cluster)
-}
-
-/// Whether a cluster that Git no longer declares keeps its assignment of a bundle, whatever the goal.
-#[must_use]
-pub fn keeps_assignment(known: &Cluster, bundle: &Bundle) -> bool {
-    known.is_undeclared() && bundle.declaration.declared()
 }
 
 /// The apply rules that a variant needs, if the spoke of a cluster does not support them.
@@ -267,7 +263,8 @@ fn validate_bundle(
             errors.push(InvalidMove::NoCluster { bundle: name(), cluster });
             continue;
         };
-        if known.is_undeclared() && (keeps_assignment(known, bundle) || !is_approved(bundle, cluster)) {
+        let is_unapproved = known.is_undeclared() && !is_approved(bundle, cluster);
+        if is_unapproved || keeps_assignment(fleet, cache.facts(), (&moves.bundle, bundle), cluster) {
             errors.push(InvalidMove::Undeclared { bundle: name(), cluster });
         }
         if fleet.recovery().is_some()

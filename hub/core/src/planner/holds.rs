@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 use super::cluster_index::ClusterIndex;
 use super::decision::{Holds, Reason, Route};
 use super::dependencies::{self, DependencyWait};
-use super::guard::{Claim, Facts, QueuedTransfers};
+use super::guard::{Claim, Facts, QueuedTransfers, keeps_assignment};
 use super::index::BundleIndex;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, ClusterId, Fleet};
@@ -144,6 +144,8 @@ impl Subject<'_> {
                 dependents: Vec::new(),
             };
         }
+        let keeps = |cluster: &ClusterId| keeps_assignment(self.fleet, facts, (self.name, self.bundle), *cluster);
+        holds.add(Reason::Undeclared, (&self.clusters.undeclared & off_goal).into_iter().filter(keeps).collect());
         let dependencies = dependencies::hold(self, facts, offline, &mut holds);
         let mut queued_transfers = queued.awaited(self.fleet, facts, self.name, self.bundle);
         for (other, clusters) in &mut queued_transfers {

@@ -58,7 +58,7 @@ pub fn to_give(
     bundle: &Bundle,
     cluster: ClusterId,
 ) -> Option<OutgoingWait> {
-    if bundle.has_goal(cluster) || guard::keeps_assignment(fleet.by_number(cluster)?.1, bundle) {
+    if bundle.has_goal(cluster) || guard::keeps_assignment(fleet, facts, (name, bundle), cluster) {
         return None;
     }
     let removals = guard::removals_for(fleet, (name, bundle), cluster, facts)?;

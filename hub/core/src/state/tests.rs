@@ -388,6 +388,25 @@ fn undeclared_cluster_keeps_its_assignments() {
     assert!(hub.bundle("web").assignments.removing().contains(1));
 }
 
+#[test]
+fn undeclared_cluster_keeps_a_bundle_whose_objects_have_moved() {
+    let mut hub = Hub::new(&["a", "b"]);
+    let pair = hub.facts.variant("ConfigMap", &names(2));
+    hub.publish("c1", &[("web", pair)]);
+    let only_a = BTreeMap::from([("a".to_owned(), BTreeMap::new())]);
+    hub.queue.push(publish::declare(&hub.fleet, "main", &only_a).unwrap());
+    hub.run();
+    let merged = hub.facts.variant("ConfigMap", &names(3));
+    hub.publish_to("c2", &[("shop", merged)], &["a"]);
+    assert_eq!(hub.fleet.assigned(&hub.bundle("shop"), 0), Some(merged));
+    assert_eq!(hub.fleet.assigned(&hub.bundle("web"), 1), Some(pair));
+    assert!(hub.bundle("web").deletions.held().is_empty(), "there is no deletion to approve");
+    // Once the objects have left Git, their deletion can be approved.
+    let unrelated = hub.facts.variant("Secret", &names(2));
+    hub.publish_to("c3", &[("shop", unrelated)], &["a"]);
+    assert!(hub.bundle("web").deletions.held().contains_key(&1));
+}
+
 fn token(uses: u32) -> Token {
     Token {
         id: "t".into(),

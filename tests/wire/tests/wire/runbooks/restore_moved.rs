@@ -17,7 +17,7 @@ const CLUSTERS: [&str; 2] = ["lab", "store"];
 /// Each becomes `NAME-2`: `late` while the hub is lost, and the others before. `split` keeps one object.
 const BUNDLES: [&str; 4] = ["bare", "listed", "split", "late"];
 
-fn declare(kind: &str, name: &str, rest: &str) -> String {
+pub(super) fn declare(kind: &str, name: &str, rest: &str) -> String {
     let metadata = format!("{{name: {name}, labels: {{site: {name}}}}}");
     format!("---\napiVersion: drover.dev/v1alpha1\nkind: {kind}\nmetadata: {metadata}\n{rest}\n")
 }
@@ -79,20 +79,16 @@ fn lose_the_hub() -> Result<Runbook> {
     Ok(runbook)
 }
 
-fn wait_until_withdrawn(runbook: &mut Runbook, bundle: &str) -> Result<()> {
+pub(super) fn wait_until_withdrawn(runbook: &mut Runbook, bundle: &str) -> Result<()> {
     let is_withdrawn = |line: &str| line.starts_with(&format!("main/{bundle}-2 ")) && line.contains("aborted");
     let list = || Ok(runbook.run("drover rollout list")?.stdout);
     wait_for_value(&format!("{bundle}-2 to be withdrawn"), list, |text| text.lines().any(is_withdrawn)).map(drop)
 }
 
-/// Approves the handover, if the deletion guard asks.
-fn wait_in_store(runbook: &mut Runbook, bundle: &str, release: u32) -> Result<()> {
-    let approve = |runbook: &mut Runbook| {
-        runbook.run(&format!("drover rollout approve {bundle} --deletions"))?;
-        trail(runbook, "store", bundle)
-    };
-    let held =
-        wait_for_value(&format!("{bundle} to change"), || approve(runbook), |held| held.last() == Some(&release))?;
+/// The handover deletes nothing, so it needs no approval.
+fn wait_in_store(runbook: &Runbook, bundle: &str, release: u32) -> Result<()> {
+    let read = || trail(runbook, "store", bundle);
+    let held = wait_for_value(&format!("{bundle} to change"), read, |held| held.last() == Some(&release))?;
     // The journal has the old content once more when the object changes its owner.
     assert_eq!(BTreeSet::from_iter(held), [1, release].into(), "{bundle}");
     Ok(())
@@ -110,9 +106,9 @@ fn aborted_release_stays_withdrawn_in_its_new_bundle() -> Result<()> {
     // A fix goes out, and so does a retry.
     for bundle in &BUNDLES[..3] {
         push(&runbook, bundle, 3)?;
-        wait_in_store(&mut runbook, bundle, 3)?;
+        wait_in_store(&runbook, bundle, 3)?;
     }
     assert_eq!(trail(&runbook, "store", "late")?, [1]);
     runbook.follow(&["drover rollout retry late-2"])?;
-    wait_in_store(&mut runbook, "late", 2)
+    wait_in_store(&runbook, "late", 2)
 }
