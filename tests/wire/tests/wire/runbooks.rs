@@ -6,6 +6,7 @@ mod old_disks;
 mod replicas;
 mod restore;
 mod restore_moved;
+mod restore_renamed;
 
 const OPERATING: &str = "docs/guides/operating-the-hub.md";
 const DISASTER_RECOVERY: &str = "docs/guides/disaster-recovery.md";

@@ -294,10 +294,12 @@ impl DeliveryView<'_> {
         // Every source asks after each change, so a search of all bundles would take quadratic time.
         let prefix = format!("{source}/");
         let own = self.delivery.bundles.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
-        own.filter_map(|(name, bundle)| {
+        let mut requests = Vec::from_iter(own.filter_map(|(name, bundle)| {
             for_newcomers(name, bundle).or_else(|| passed_release::request(self.delivery, name, bundle))
-        })
-        .collect()
+        }));
+        // A recalled release goes first, because the newcomers of a renamed bundle must get it too.
+        requests.sort_by_key(|request| request.goals.iter().all(|goal| goal.id != GoalId::Passed));
+        requests
     }
 
     fn accepts_backfill(&self, bundle: &Bundle) -> bool {

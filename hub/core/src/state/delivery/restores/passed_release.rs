@@ -7,6 +7,7 @@
 //! | a receipt names 2 and its commit | `recalled` notes the cluster as awaiting it |
 //! | the hub lacks that content | a backfill renders the commit again, and counts only if it gives the same digests |
 //! | the bundle has its goal from Git | 2 becomes a completed revision between 1 and 3 |
+//! | another bundle `replaces` it, and has inherited the backup's revisions | that bundle gets 2 as well |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,24 +95,49 @@ pub(super) fn place(handler: &mut DeliveryHandler<'_>, name: &str, known: &Bundl
     };
     if let Some(release) = release {
         let id = revision_id(&release.commit);
+        let after = known.proofs.recalled.as_ref().and_then(|recalled| recalled.last_revision);
         let placed = Vec::from_iter(stored.iter().map(|(cluster, ..)| *cluster));
-        if bundle.past.revisions.get(&id).is_some() {
-            let found = Vec::from_iter(stored.iter().map(|(cluster, id, _)| (*cluster, *id)));
-            set_contents(delivery, &mut bundle, &release.commit, &found);
-        } else if stored.iter().any(is_unknown) && add_revision(&mut bundle, id, release) {
-            let proven = Vec::from_iter(bundle.proofs.proven.iter().map(|(cluster, id)| (*cluster, *id)));
-            set_contents(delivery, &mut bundle, &release.commit, &proven);
-        }
+        let contents = if bundle.past.revisions.get(&id).is_some() {
+            Vec::from_iter(stored.iter().map(|(cluster, id, _)| (*cluster, *id)))
+        } else if stored.iter().any(is_unknown) && add_revision(&mut bundle, after, release) {
+            Vec::from_iter(bundle.proofs.proven.iter().map(|(cluster, id)| (*cluster, *id)))
+        } else {
+            Vec::new()
+        };
+        set_contents(delivery, &mut bundle, &release.commit, &contents);
         continue_rollback(delivery, &mut bundle, release, &placed);
+        hand_on(handler.delivery, name, (release, after), &contents);
     }
     identify_adopted(handler, &mut bundle);
     update_exemptions(handler.delivery, &mut bundle);
     handler.delivery.bundles.insert(name.into(), Arc::new(bundle));
 }
 
+/// Gives the release to the bundle that replaces `former`. Until a cluster hands its objects over, no receipt has that name.
+fn hand_on(
+    delivery: &mut Delivery,
+    former: &str,
+    (release, after): (&PassedRelease, Option<Digest>),
+    contents: &[(ClusterId, PairId)],
+) {
+    let Some((name, known)) = delivery.renamed_to(former).filter(|_| !contents.is_empty()) else { return };
+    let (name, mut bundle, id) = (name.to_owned(), known.clone(), revision_id(&release.commit));
+    if bundle.past.revisions.get(&id).is_none() && !add_revision(&mut bundle, after, release) {
+        return;
+    }
+    let waiting =
+        Vec::from_iter(contents.iter().copied().filter(|(cluster, _)| !known.assigned().contains_key(cluster)));
+    set_contents(delivery, &mut bundle, &release.commit, &waiting);
+    if bundle.past.revisions.completed().next().is_some_and(|last| last.id == id) {
+        bundle.proofs.proven.extend(waiting);
+    }
+    update_exemptions(delivery, &mut bundle);
+    delivery.bundles.insert(name, Arc::new(bundle));
+}
+
 /// Returns `false` if the bundle has no revision that it could precede.
-fn add_revision(bundle: &mut Bundle, id: Digest, release: &PassedRelease) -> bool {
-    let after = bundle.proofs.recalled.as_ref().and_then(|recalled| recalled.last_revision);
+fn add_revision(bundle: &mut Bundle, after: Option<Digest>, release: &PassedRelease) -> bool {
+    let id = revision_id(&release.commit);
     let Some(later) = Arc::make_mut(&mut bundle.past.revisions).insert(after, id, &release.commit, release.release)
     else {
         return false;

@@ -321,6 +321,12 @@ impl Found<'_> {
     }
 }
 
+/// Whether a rollback to `target` may have undone `last`. A commit that the backup lacks is newer than `last`.
+fn may_undo(bundle: &Bundle, last: &Rollout, target: &str) -> bool {
+    let mut earlier = bundle.past.revisions.iter().take_while(|one| Some(one.id) != last.revision);
+    target.is_empty() || last.is_rollback || earlier.any(|one| one.commit == target)
+}
+
 /// Starts or ends the rollback, the pin and the withdrawals, as the newest receipt says.
 fn adopt_stop(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, shared: &BundleFacts) {
     if !shared.has_withdrawals && !bundle.proofs.rejected_in.is_empty() {
@@ -335,13 +341,15 @@ fn adopt_stop(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, shared: &Bundl
             if !last.is_rollback || last.release != *release {
                 let revision = bundle.past.revisions.iter().rfind(|one| !commit.is_empty() && one.commit == *commit);
                 let (revision, goal) = (revision.map(|revision| revision.id), bundle.assignments.pairs.clone());
-                let everyone = goal.key_set();
+                let (everyone, is_next) = (goal.key_set(), may_undo(bundle, &last, commit));
                 replace_goal_for_rollback(handler, bundle, &last, goal, revision, &RoaringBitmap::new());
                 // The bundles that have followed it have receipts of their own.
                 bundle.edit_turns(|turns| turns.is_unlinked = false);
                 for rollback in bundle.rollout.iter_mut().map(Arc::make_mut) {
                     (rollback.release, rollback.commit) = (*release, commit.clone());
                     rollback.requested_by.clone_from(pinned_by);
+                    // A rollback undoes the number before its own. The gap stands for the rollouts that the backup lacks.
+                    rollback.number += u64::from(!is_next);
                 }
                 let untold = bundle.rollout.as_ref().map(|rollback| (rollback.number, Bits(everyone)));
                 bundle.proofs.edit_recalled(|recalled| recalled.untold = untold);

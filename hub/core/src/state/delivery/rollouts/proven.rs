@@ -92,6 +92,10 @@ pub(in crate::state::delivery) fn update_proven(bundle: &mut Bundle, steps: &[St
 /// Marks the goal of a completed rollout as proven. Skipped clusters do not count as having missed it.
 fn mark_goal_proven(bundle: &mut Bundle) {
     let Some(rollout) = bundle.rollout.clone() else { return };
+    if !bundle.declaration.declared && !rollout.is_rollback && rollout.moved.is_empty() {
+        // The removal has gone on without any of its clusters. Their receipts must still say what has passed or is withdrawn.
+        return;
+    }
     if rollout.is_rollback && bundle.goals.pinned.is_none() {
         // An automatic rollback proves nothing for the clusters that it did not update.
         let back = rollout.moved.0.iter().filter_map(|cluster| Some((cluster, *bundle.goals.in_force.get(&cluster)?)));
