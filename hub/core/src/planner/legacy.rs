@@ -10,3 +10,8 @@ pub(super) fn restrict_to_level(fleet: &Fleet, plan: &mut BundlePlan<'_>) {
         plan.taken_back.clear();
     }
 }
+
+/// An older replica would take an earlier group for the next one.
+pub(super) fn may_reopen_wave(fleet: &Fleet) -> bool {
+    fleet.supports(Feature::Decisions)
+}

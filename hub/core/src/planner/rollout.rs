@@ -52,6 +52,8 @@ pub struct RolloutInputs<'a> {
     pub has_later_stage: bool,
     /// Whether a fix waits for this rollback.
     pub has_waiting_fix: bool,
+    /// Whether every replica can take a rollout back to an earlier group.
+    pub may_reopen_wave: bool,
     pub window_closed: &'a RoaringBitmap,
     /// Fleet time.
     pub now_millis: u64,
@@ -279,7 +281,7 @@ impl<'a> Evaluator<'a> {
         if *members != rollout.members.0 {
             return Some(Step::Members(Bits(members.clone())));
         }
-        if let Some(step) = self.waiver_step(at) {
+        if let Some(step) = self.group_to_reopen(at).map(enter).or_else(|| self.waiver_step(at)) {
             return Some(step);
         }
         if let Some(step) = step_if_any(self.to_defer(at, members) - &rollout.deferred.0, Step::Defer) {

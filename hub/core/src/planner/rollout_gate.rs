@@ -12,7 +12,7 @@ use super::bundle_plan::BundlePlan;
 use super::cluster_index::ClusterIndex;
 use super::decision::{Reason, Route};
 use super::inputs::{PlannerInputs, Windowed};
-use super::{application, succession};
+use super::{application, legacy, succession};
 use crate::planner::guard::Facts;
 use crate::planner::rollout::{self, Evaluation, RolloutInputs};
 use crate::state::rollout::{Rollout, Step};
@@ -69,6 +69,7 @@ pub(super) fn evaluate_plan(
         absent_canaries: &clusters.waves.absent_canaries(rollout, members.waves(), members.take_choice(), &unenrolled),
         has_later_stage: fleet.has_later_stage(plan.name, bundle),
         has_waiting_fix: fleet.delivery().has_waiting_fix(bundle),
+        may_reopen_wave: legacy::may_reopen_wave(fleet),
         window_closed: &closed,
         now_millis: inputs.now_millis,
     };

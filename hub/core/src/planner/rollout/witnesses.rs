@@ -48,6 +48,23 @@ impl Evaluator<'_> {
         if is_tried { of_kinds | of_values | of_soak } else { of_soak & inputs.holds.of(Reason::Frozen) }
     }
 
+    /// The first group of an earlier wave that had nobody to update, and now has a cluster that can be its witness. It
+    /// is too late for that once this group or a later one has updated a cluster.
+    pub(super) fn group_to_reopen(&self, current: &WaveGroup) -> Option<(&WaveGroup, &RoaringBitmap)> {
+        let (rollout, inputs) = (self.rollout, self.inputs);
+        if !inputs.may_reopen_wave || rollout.is_rollback {
+            return None;
+        }
+        let updated = rollout.without_exempt(&rollout.moved.0);
+        let begun = inputs.groups.range::<WaveGroup, _>(..=current).rev();
+        let idle = begun.take_while(|(_, members)| members.is_disjoint(&updated));
+        let has_new_witness = |members: &RoaringBitmap| {
+            let new = rollout.without_exempt(&(members & inputs.off_goal & inputs.targeted)) - &rollout.passed.0;
+            !new.is_empty() && !new.is_subset(&(inputs.deferrable() | inputs.unenrolled() | inputs.holds.left_behind()))
+        };
+        idle.filter(|(group, members)| group.wave < current.wave && has_new_witness(members)).last()
+    }
+
     fn witnesses(&self) -> RoaringBitmap {
         let rollout = self.rollout;
         let mut updated =

@@ -84,3 +84,18 @@ fn another_group_of_the_wave_is_a_witness() {
     hub.policy = format!(r#"{{"waves": [{{"selector": {pilots}, "groupBy": "name"{SOAK}}}, {{}}]}}"#);
     assert!(hub.offline(&["b"]).commit(2, "two").settle().advance(10).assigns(["two", "one", "two"]));
 }
+
+#[test]
+fn pilot_that_is_labelled_before_the_next_wave_has_updated_a_cluster_goes_first() {
+    let level = hub_desired::feature::LEVEL;
+    // Older replicas cannot take a rollout back to an earlier wave.
+    for (level, expected) in [(level, ["two", "two", "one"]), (level - 1, ["two"; 3])] {
+        let mut hub = Hub::at_level(level);
+        let pilot = format!(r#"{{"name": "pilot", "selector": {{"matchLabels": {{"pilot": "yes"}}}}{SOAK}}}"#);
+        hub.policy = format!(r#"{{"waves": [{CANARY}}}, {pilot}, {{"name": "rest"{APPROVAL}}}]}}"#);
+        hub.commit(2, "two").settle().label("b", "pilot", "yes").publish(3);
+        assert!(hub.act(RolloutAction::Approve { wave: 2 }).settle().assigns(expected), "level {level}");
+        assert!(hub.advance(10).settle().assigns(["two"; 3]));
+        assert_eq!(hub.status(2).state, Succeeded);
+    }
+}

@@ -82,3 +82,20 @@ fn restore_keeps_the_soak() -> Result<()> {
 fn restore_does_not_promote_an_aborted_release() -> Result<()> {
     restore_during_a_soak(true)
 }
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn canary_that_is_labelled_during_the_approval_goes_first() -> Result<()> {
+    let canary = "{name: canary, selector: {matchLabels: {canary: first}}, approval: required, soak: 24h}";
+    let shop = Shop::pipeline(&format!("waves: [{canary}, {{name: rest}}]"))?;
+    shop.release("2")?;
+    shop.await_approval("web-prod")?;
+    shop.edit(CLUSTERS, "{name: s2, env", "{name: s2, canary: first, env")?;
+    shop.push()?;
+    shop.keeps(&STORES, "1")?;
+    shop.approve("web-prod")?;
+    shop.reaches(&["s2"], "2")?;
+    shop.keeps(&["s1"], "1")?;
+    shop.run("rollout expedite web-prod --reason tested")?;
+    shop.reaches(&STORES, "2")
+}

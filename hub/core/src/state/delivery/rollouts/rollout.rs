@@ -195,7 +195,7 @@ impl Attribution {
 /// One state change of a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Step {
-    /// The next group starts, with these clusters.
+    /// The next group starts, with these clusters. From level 12, that can be an earlier group, which has gained clusters.
     Enter(WaveGroup, Bits),
     /// The membership of the current group changed.
     Members(Bits),
@@ -338,7 +338,19 @@ impl Rollout {
         self.turns.edit(|turns| turns.first_idle_wave = None);
     }
 
+    /// Forgets that the groups from this one on have begun. They have updated no cluster.
+    fn return_to_before(&mut self, group: &WaveGroup, members: &Bits) {
+        self.entered.retain(|(entered, _)| entered < group);
+        self.left.truncate(self.entered.len());
+        self.current = None;
+        self.members = Bits::default();
+        self.passed.0 -= &members.0;
+    }
+
     fn enter(&mut self, group: &WaveGroup, members: &Bits, now_millis: u64) {
+        if !self.is_rollback && self.current.as_ref().is_some_and(|current| group < current) {
+            self.return_to_before(group, members);
+        }
         self.record_use_of_approvals();
         self.keep_measuring_current_group();
         if let Some(last) = self.entered.len().checked_sub(1) {
