@@ -88,6 +88,7 @@ impl<'a> DeliveryView<'a> {
         let found = if text.is_empty() { self.previous_revision(bundle) } else { self.find_revision(bundle, &text)? };
         if text.is_empty() {
             self.check_default_after_recovery(bundle, found)?;
+            check_default_is_in_git(bundle, found)?;
         }
         // The old name hands nothing over while it is pinned or busy.
         if let Some((old, _)) = self
@@ -240,6 +241,17 @@ impl Bundle {
         let updated = self.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
         let all = self.goals.wanted().0.keys().chain(self.assignments.pairs.keys()).chain(updated).copied();
         all.filter(|cluster| !self.goals.is_in_other_stage(*cluster)).collect()
+    }
+}
+
+/// A force-push may have removed a bad release, or only have reworded a good one's commit. Only the operator knows which.
+fn check_default_is_in_git(bundle: &Bundle, found: Option<&Revision>) -> Result<(), String> {
+    match found.filter(|revision| revision.is_force_pushed && bundle.goals.pinned.is_none()) {
+        Some(Revision { commit, .. }) => Err(format!(
+            "a force-push has removed the previous release's commit {commit:.8} from the branch; name another release \
+             with --to (`drover history` lists them), or add `--to {commit:.8}` to return to that one anyway"
+        )),
+        None => Ok(()),
     }
 }
 
