@@ -4,6 +4,7 @@ use hub_core::planner::WaveProgress;
 use hub_core::state::backfill::GoalId;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, CommitOutcome, FailedCluster, Fleet, RolloutRecord};
+use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::cluster_view::describe_hold;
@@ -87,10 +88,12 @@ impl Position<'_> {
         let last_done = records.into_iter().rfind(|record| record.state == State::Done);
         if let Some(done) = last_done.filter(|record| self.is_included_in(&record.commit)) {
             let proven = assigned_to(bundle, bundle.proofs.proven());
-            // A rollback leaves the clusters alone that its target had not reached.
+            // A rollback leaves the clusters alone that its target had not reached. If the revision has been withdrawn
+            // since, as by a force-push, an earlier one is proven.
+            let is_proven = |id: &Digest| bundle.past.revisions().completed().any(|completed| completed.id == *id);
             let target = done
                 .revision
-                .filter(|_| done.is_rollback)
+                .filter(|id| done.is_rollback || !is_proven(id))
                 .map(|id| fleet.delivery().retained_pairs(bundle, GoalId::Revision(id)));
             let has_target = |cluster: &u32| {
                 target
@@ -233,7 +236,10 @@ impl<'a> Scope<'a> {
         ready -= &reverted;
         let never_deployed = || {
             let cluster = self.fleet.names().get(&reverted.min()?)?;
-            let cause = format!("a later commit reverted the change before it reached {cluster}");
+            let cause = match bundle.past.changes().was_force_pushed(position.head()) {
+                true => format!("a force-push removed the commit before it reached {cluster}"),
+                false => format!("a later commit reverted the change before it reached {cluster}"),
+            };
             Some(with_more(cause, reverted.len() - 1).into())
         };
         let failure = recorded

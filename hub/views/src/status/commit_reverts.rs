@@ -1,4 +1,4 @@
-//! Finds the clusters that got a later commit only after Git had reverted an earlier one.
+//! Finds the clusters that got a later commit only after Git had reverted or removed an earlier one.
 //!
 //! Other commits can lie between a commit and its revert, so only the content shows it. A commit that has had a rollout
 //! has a revision to compare. Any other has its [`ChangedContent`].
@@ -79,6 +79,7 @@ pub(super) fn find(
         return found;
     };
     let mut comparison = RevertComparison::default();
+    let is_removed = |commit: &str| bundle.past.changes().was_force_pushed(commit);
     for (commit, clusters) in skipped {
         let revision = bundle.past.revisions().iter().rfind(|revision| includes(position, commit, &revision.commit));
         let later = revision.map(|revision| pairs_of(fleet, bundle, revision)).unwrap_or_default();
@@ -89,6 +90,11 @@ pub(super) fn find(
                 return found;
             }
             let Some([before, own]) = change.pairs(cluster, later) else { continue };
+            // Other content from the rewritten branch does not build on a commit that is no longer in it.
+            if is_removed(position.head()) && !is_removed(commit) && later != own {
+                found.clusters.insert(cluster);
+                continue;
+            }
             match comparison.is_undone(replica, [before, own, later]) {
                 Some(is_undone) => found.clusters.extend(is_undone.then_some(cluster)),
                 None => found.lacks_evidence = true,
@@ -106,7 +112,11 @@ fn later_rollouts<'a>(
 ) -> Vec<(&'a str, RoaringBitmap)> {
     let mut unreached = clusters.clone();
     let mut found = Vec::new();
-    for record in records.iter().filter(|record| !record.is_rollback && position.is_included_in(&record.commit)) {
+    // A force-push can return to an earlier head. That then counts as later, but its first rollout does not.
+    let own = records.iter().position(|record| record.commit == position.head()).unwrap_or_default();
+    for record in
+        records.iter().skip(own).filter(|record| !record.is_rollback && position.is_included_in(&record.commit))
+    {
         let reached = if record.state == State::Done { unreached.clone() } else { &unreached & &record.reached.0 };
         unreached -= &reached;
         if !reached.is_empty() && position.is_before(&record.commit) {

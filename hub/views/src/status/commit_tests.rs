@@ -65,6 +65,8 @@ struct Hub {
     /// Those of the accepted head, while `defects` has those of the next.
     published_defects: Vec<catalog::Defect>,
     gap: Option<UnrenderedGap>,
+    /// The commits that the next one removes from the branch.
+    force_pushed: Vec<String>,
     mono_millis: u64,
     unix_millis: u64,
 }
@@ -240,6 +242,7 @@ impl Hub {
             defects: HeadDefects::default(),
             published_defects: Vec::new(),
             gap: None,
+            force_pushed: Vec::new(),
             mono_millis: 0,
             unix_millis: 1_700_000_000_000,
         };
@@ -338,7 +341,10 @@ impl Hub {
         let before = std::mem::replace(&mut self.published_defects, self.defects.defects.clone());
         let earlier = std::mem::take(&mut self.defects.earlier);
         self.defects.earlier = publish::earlier_heads(&self.fleet, "main", &id(commit), &before, earlier);
-        for command in publish::publish_updates(&self.fleet, head) {
+        for mut command in publish::publish_updates(&self.fleet, head) {
+            if let Command::Publish(publish) = &mut command {
+                publish::add_removed_commits(publish, &self.fleet, &std::mem::take(&mut self.force_pushed));
+            }
             self.queue.push(command);
         }
         self.advance(0)

@@ -79,3 +79,50 @@ fn a_replaced_site_gets_the_release_before_the_one_that_it_reverted_until_a_retr
     assert!(hub.act(RolloutAction::Resume).settle().assigns(["one", "two", "one"]));
     assert!(hub.act(RolloutAction::Retry { cluster: Some("a".into()) }).assigns(["two", "two", "one"]));
 }
+
+/// Replaces the `removed` commit with another.
+fn force_push<'a>(hub: &'a mut Hub, removed: u8, commit: u8, content: &'static str) -> &'a mut Hub {
+    hub.force_pushed = vec![id(removed)];
+    hub.commit(commit, content)
+}
+
+#[test]
+fn force_pushed_commit_succeeds_only_if_the_clusters_have_had_it() {
+    const APPROVE: RolloutAction = RolloutAction::Approve { wave: 1 };
+    check(&[
+        (
+            |hub| {
+                force_push(hub.waves("", APPROVAL, "").commit(2, "two").settle(), 2, 3, "three").act(APPROVE).settle()
+            },
+            Failed,
+            "a force-push removed the commit before it reached b",
+        ),
+        (
+            |hub| force_push(hub.waves("", APPROVAL, "").commit(2, "two").settle(), 2, 3, "two").act(APPROVE).settle(),
+            Succeeded,
+            "healthy",
+        ),
+        (
+            |hub| force_push(hub.waves("", "", "").commit(2, "two").settle(), 2, 3, "three").settle(),
+            Succeeded,
+            "healthy",
+        ),
+    ]);
+}
+
+#[test]
+fn force_pushed_commit_that_was_only_queued_fails() {
+    let mut hub = Hub::new();
+    hub.waves("", SOAK, "").commit(2, "two").settle().commit(3, "three");
+    let status = force_push(&mut hub, 3, 4, "four").advance(10).settle().advance(10).status(3);
+    assert!(hub.assigns(["four"; 3]));
+    assert!(status.state == Failed && status.message.contains("a force-push removed the commit"), "{status:?}");
+}
+
+#[test]
+fn success_stays_after_a_reset_to_the_previous_head() {
+    let mut hub = Hub::new();
+    hub.waves("", "", "").commit(2, "two").settle().commit(3, "three").settle();
+    assert!(force_push(&mut hub, 3, 2, "two").settle().assigns(["two"; 3]));
+    assert_eq!(hub.status(3).state, Succeeded, "{:?}", hub.status(3));
+}

@@ -48,6 +48,9 @@ struct GoalChange {
     /// Whether that commit did not edit the bundle: the hub rendered it differently, or a new cluster got its values. From level 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_incidental: bool,
+    /// Whether a force-push has removed that commit. From level 12.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_force_pushed: bool,
     /// The clusters that it changed, if those are only a few of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     only: Option<Bits>,
@@ -93,6 +96,16 @@ impl GoalChanges {
     #[must_use]
     pub fn was_taken_back(&self, commit: &str) -> Option<bool> {
         Some(self.list.iter().rfind(|change| change.commit == commit)?.is_reverted)
+    }
+
+    /// Whether this commit changed the bundle, and a force-push has removed it.
+    #[must_use]
+    pub fn was_force_pushed(&self, commit: &str) -> bool {
+        self.list.iter().rfind(|change| change.commit == commit).is_some_and(|change| change.is_force_pushed)
+    }
+
+    pub(super) fn mark_force_pushed(&mut self, commits: &BTreeSet<String>) {
+        self.list.iter_mut().for_each(|change| change.is_force_pushed |= commits.contains(&change.commit));
     }
 
     /// The first later commit that returned to this one's goal, as the revert of its revert does.
@@ -298,6 +311,7 @@ impl GoalChanges {
             fingerprint,
             is_reverted: false,
             is_incidental,
+            is_force_pushed: false,
             only,
             content: Some(Arc::new(content)),
             passed_over: None,

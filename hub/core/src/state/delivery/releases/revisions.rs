@@ -393,6 +393,7 @@ pub(in crate::state::delivery) fn record_behind(
 
 impl Past {
     pub(in crate::state::delivery) fn mark_force_pushed(&mut self, commits: &BTreeSet<String>) {
+        Arc::make_mut(&mut self.changes).mark_force_pushed(commits);
         if self.revisions.iter().any(|revision| commits.contains(&revision.commit)) {
             let list = &mut Arc::make_mut(&mut self.revisions).list;
             for revision in list.iter_mut().filter(|revision| commits.contains(&revision.commit)) {
