@@ -245,7 +245,10 @@ impl ProposalQueue {
     /// planned from a `Fleet` that already includes the commands.
     pub fn next(&mut self, fleet: &Fleet, facts: &dyn Facts, hub: &Guard, now_unix_millis: u64) -> Option<Proposal> {
         let Proposal { entry, invalid_moves } = self.next_commands(fleet, facts, hub, now_unix_millis)?;
-        Some(Proposal { entry: self.decider.complete(fleet, entry), invalid_moves })
+        let entry = self.decider.complete(fleet, entry);
+        // A decision can start or continue the rollout of a bundle that the entry's commands do not name.
+        self.all_dirty |= entry.decisions().next().is_some();
+        Some(Proposal { entry, invalid_moves })
     }
 
     fn next_commands(
@@ -373,6 +376,9 @@ impl ProposalQueue {
             },
             // A cluster that enrolls after a recovery has not resynchronized yet.
             Command::Enrol { .. } if fleet.was_recovered() => self.all_dirty = true,
+            Command::Enrol { cluster, .. } => {
+                self.all_dirty |= fleet.clusters().get(cluster).is_some_and(|known| known.awaits_replacement());
+            }
             Command::Attach { cluster, backend, .. } => {
                 let known = fleet.clusters().get(cluster);
                 self.all_dirty |= known.is_some_and(|known| known.backend() != *backend);
@@ -606,7 +612,9 @@ fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &dyn Facts) -> Vec<Str
     let may_repeat_withdrawn = planner::has_moved_objects(fleet, facts);
     let links = fleet.delivery().links();
     let depend = |(name, bundle): &(&String, &Arc<Bundle>)| {
-        let is_judged = bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress());
+        // A rollback is also judged in the clusters that it restores after its last wave.
+        let is_judged = bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress())
+            || bundle.is_rolling_back() && !bundle.assignments.unrestored().is_empty();
         if is_judged && links.is_linked(name, bundle) || !bundle.findings().is_empty() {
             return true;
         }

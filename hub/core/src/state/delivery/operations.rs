@@ -33,6 +33,8 @@ operations! {
         = assignments::cluster_changes, legacy::moves;
     replace_cluster(cluster: &Cluster)
         = assignments::cluster_changes, legacy::moves;
+    readmit_replaced(cluster: ClusterId, moved: &mut BTreeSet<u32>)
+        = assignments::cluster_changes, legacy::moves;
     prepare_transfers(commands: &[Command])
         = assignments::moves, legacy::moves;
     apply_moves(moves: &BundleMoves, moved: &mut BTreeSet<u32>) -> Result<(), Refused>

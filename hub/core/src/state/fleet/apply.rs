@@ -96,7 +96,7 @@ impl Fleet {
             Command::Declare { source, declared, undeclared } => self.declare(source, declared, undeclared)?,
             Command::Token(token) => self.membership_handler().add_token(token)?,
             Command::ProvisionToken(command) => self.membership_handler().add_provision_token(command)?,
-            Command::Enrol { cluster, token, key } => self.enrol(cluster, token, *key)?,
+            Command::Enrol { cluster, token, key } => self.enrol(cluster, token, *key, moved)?,
             Command::Attach { cluster, session, presented, uid, incarnation, backend } => {
                 self.membership.check_incarnation(cluster, *incarnation)?;
                 self.membership_handler().attach(cluster, *session, *presented, uid, *backend)?;
@@ -156,10 +156,13 @@ impl Fleet {
     }
 
     /// The token can add labels.
-    fn enrol(&mut self, cluster: &str, token: &str, key: Digest) -> Result<(), Refused> {
+    fn enrol(&mut self, cluster: &str, token: &str, key: Digest, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
         let before = self.membership.clone();
         self.membership_handler().enrol(cluster, token, key)?;
         self.delivery_handler().record_relabels(&before);
+        if let Some(replaced) = before.clusters().get(cluster).filter(|known| known.awaits_replacement()) {
+            self.delivery_handler().readmit_replaced(replaced.number, moved);
+        }
         Ok(())
     }
 

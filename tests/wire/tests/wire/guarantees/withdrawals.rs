@@ -176,3 +176,40 @@ fn restoring_an_object_that_the_failed_release_deleted_is_a_fix() -> Result<()> 
     shop.until("another attempt", || shop.json("rollout describe web"), |last| last["number"] == withdrawn + 3)
         .map(drop)
 }
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn rollback_returns_to_a_force_pushed_commit_only_by_name() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start(AUTOMATIC)?;
+    let removed = shop.release("2")?;
+    shop.finish()?;
+    shop.fleet.repo.git(&["reset", "--soft", "HEAD~"])?;
+    shop.release_rewritten("3")?;
+    shop.finish()?;
+    let advice = format!("--to {removed:.8}");
+    for command in ["rollback web --dry-run", "rollback web"] {
+        let answer = shop.output(command)?;
+        ensure!(answer.contains("a force-push has removed") && answer.contains(&advice), "{answer}");
+    }
+    shop.keeps(&STORES, "3")?;
+    shop.run(&format!("rollback web {advice}"))?;
+    shop.reaches(&STORES, "2")
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn reinstalled_store_gets_no_release_that_was_withdrawn_before_it_joined() -> Result<()> {
+    let canary_first = "waves: [{selector: {matchLabels: {name: s1}}}, {name: rest, approval: required}]";
+    for withdrawal in ["rollback web-dev", "rollout abort web-prod", "rollback web-prod"] {
+        let mut shop = Shop::pipeline(canary_first)?;
+        shop.release("2")?;
+        shop.await_approval("web-prod")?;
+        shop.fleet.kill_spoke("s1");
+        std::fs::remove_dir_all(shop.fleet.spoke_dir("s1"))?;
+        shop.run("cluster replace s1")?;
+        shop.run(withdrawal)?;
+        shop.fleet.join_all(&["s1"])?;
+        shop.installs("s1", "1")?;
+    }
+    Ok(())
+}

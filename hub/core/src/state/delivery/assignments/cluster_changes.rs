@@ -44,16 +44,33 @@ pub(in crate::state::delivery) fn reset_replaced_cluster(handler: &mut DeliveryH
     }
 }
 
-/// Unassigns what the new incarnation must not get. It then takes the route of a new cluster. If it is the same cluster with
-/// a new spoke, that keeps the bundle's objects meanwhile.
 pub(in crate::state::delivery) fn replace_cluster(handler: &mut DeliveryHandler<'_>, cluster: &Cluster) {
-    let number = cluster.number;
+    unassign_withdrawn(handler, cluster.number);
+    reset_replaced_cluster(handler, cluster);
+}
+
+/// Call it when a replaced cluster joins. More of its releases may have been withdrawn since it was replaced.
+pub(in crate::state::delivery) fn readmit_replaced(
+    handler: &mut DeliveryHandler<'_>,
+    cluster: ClusterId,
+    moved: &mut BTreeSet<u32>,
+) {
+    if unassign_withdrawn(handler, cluster) {
+        moved.insert(cluster);
+    }
+}
+
+/// Unassigns what a new incarnation must not get, and returns whether there was any. It then takes the route of a new
+/// cluster. If it is the same cluster with a new spoke, that keeps the bundle's objects meanwhile.
+fn unassign_withdrawn(handler: &mut DeliveryHandler<'_>, number: ClusterId) -> bool {
+    let mut is_changed = false;
     for (name, known) in &handler.delivery.bundles.clone() {
         let Some(&pair) = known.assigned().get(&number).filter(|_| known.rollout.is_some()) else { continue };
         let has_reverted = known.reports.reverted().contains(number);
         let has_failed = has_failed_release(known, number) || handler.view().has_failed_revision(known, number);
         // A new cluster gets the proven revision even after its revert.
-        let is_taken_back = has_reverted_assignment(known, number) && known.proofs.proven.get(&number) != Some(&pair);
+        let is_taken_back = (has_reverted_assignment(known, number) || has_withdrawn_goal(handler, known, number))
+            && known.proofs.proven.get(&number) != Some(&pair);
         if has_reverted || known.proofs.rejected_in.contains(&(number, pair)) || has_failed || is_taken_back {
             let mut bundle = Bundle::clone(known);
             bundle.mark_removed(number);
@@ -67,15 +84,21 @@ pub(in crate::state::delivery) fn replace_cluster(handler: &mut DeliveryHandler<
             }
             update_exemptions(handler.delivery, &mut bundle);
             handler.delivery.bundles.insert(name.clone(), Arc::new(bundle));
+            is_changed = true;
         }
     }
-    reset_replaced_cluster(handler, cluster);
+    is_changed
 }
 
 /// Whether a cluster got its assignment from a rollout that has failed since, in any cluster.
 fn has_failed_release(bundle: &Bundle, cluster: ClusterId) -> bool {
     let failed = bundle.rollout.as_deref().and_then(as_failed).filter(|rollout| !rollout.is_rollback);
     failed.is_some_and(|rollout| rollout.without_exempt(&rollout.moved.0).contains(cluster))
+}
+
+/// Whether a cluster has a stage's goal that an earlier stage has rolled back, or that a force-push has removed.
+fn has_withdrawn_goal(handler: &DeliveryHandler<'_>, bundle: &Bundle, cluster: ClusterId) -> bool {
+    !bundle.is_rolling_back() && bundle.has_goal(cluster) && handler.delivery.withdrawal(bundle).is_some()
 }
 
 /// Takes a leaving cluster out of all goals. If its objects are to be deleted, the planner moves it past the guard.

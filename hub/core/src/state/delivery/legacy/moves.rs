@@ -359,3 +359,6 @@ pub(in crate::state::delivery) fn record_prepulls(
 pub(in crate::state::delivery) fn replace_cluster(handler: &mut DeliveryHandler<'_>, cluster: &Cluster) {
     reset_replaced_cluster(handler, cluster);
 }
+
+/// A replaced cluster keeps all its assignments.
+pub(in crate::state::delivery) fn readmit_replaced(_: &mut DeliveryHandler<'_>, _: u32, _: &mut BTreeSet<u32>) {}
