@@ -245,7 +245,8 @@ impl<'a> Judge<'a> {
                 let doubtful = &degraded & (failing_after_reinstall(other) | &other.reports.verdicts().no_evidence.0);
                 (doubtful | self.unrecovered_installations(name, other)) - &hidden
             }
-            false => RoaringBitmap::new(),
+            // The replaced release may have broken it. The finding lapses if both bundles are updated at once.
+            false => (self.with_replaced_release() & &degraded & &other.reports.verdicts().no_evidence.0) - &hidden,
         };
         let troubled = Some((&unready | &hidden | &undecided) & &self.scope).filter(|clusters| !clusters.is_empty())?;
         let baseline = self.rollout.application.baseline(name);
@@ -254,6 +255,12 @@ impl<'a> Judge<'a> {
         let broken = &troubled & ((failing - &undecided) | (hidden & degraded));
         let others = troubled - &broken - &baseline.unready.0;
         Some(Trouble { broken, unready: &others - &undecided, undecided: others & undecided })
+    }
+
+    /// The clusters that the previous rollout had reached, if that did not finish.
+    fn with_replaced_release(&self) -> RoaringBitmap {
+        let last = self.bundle.past.rollouts().back().filter(|last| last.state != State::Done && !last.is_rollback);
+        last.map(|last| last.reached.0.clone()).unwrap_or_default()
     }
 
     /// A dependent that has failed since its reinstallation holds the release until it works. Its own rollback clears its

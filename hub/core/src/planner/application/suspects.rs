@@ -7,7 +7,7 @@
 use roaring::RoaringBitmap;
 
 use crate::state::rollout::Rollout;
-use crate::state::{Bundle, ClusterId, Fleet, Named, is_same_source};
+use crate::state::{Bundle, ClusterId, Effect, Fleet, Named, is_same_source};
 
 /// The answer for one release.
 pub(super) enum Blame<'a> {
@@ -37,6 +37,8 @@ struct Candidate<'a> {
     bundle: &'a Bundle,
     /// The clusters in which an unfinished rollout has updated it.
     on_trial: RoaringBitmap,
+    /// Those that an operator has skipped while its release was a suspect. The end of their wave does not clear it.
+    skipped: RoaringBitmap,
     /// Those in which that release cannot be the cause.
     cleared: RoaringBitmap,
     /// For a dependency, the clusters in which it does not work itself.
@@ -46,7 +48,8 @@ struct Candidate<'a> {
 
 impl Candidate<'_> {
     fn is_in_wave(&self, cluster: ClusterId) -> bool {
-        self.on_trial.contains(cluster) && self.bundle.rollout.as_ref().is_some_and(|own| !own.passed.contains(cluster))
+        let is_open = self.bundle.rollout.as_ref().is_some_and(|own| !own.passed.contains(cluster));
+        is_open && self.on_trial.contains(cluster) || self.skipped.contains(cluster)
     }
 
     fn is_rolled_back(&self) -> bool {
@@ -74,6 +77,14 @@ fn is_as_common_elsewhere(
     2 * affected_elsewhere * updated >= affected.intersection_len(&rollout.moved.0) * (compared.len() - updated)
 }
 
+fn skipped_suspects(name: &str, bundle: &Bundle, victim: &Bundle) -> RoaringBitmap {
+    let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else {
+        return RoaringBitmap::new();
+    };
+    let suspected = victim.with_effect(|effect| matches!(effect, Effect::TwoCommits { bundle, .. } if bundle == name));
+    suspected & &rollout.skipped.0
+}
+
 impl<'a> Suspects<'a> {
     pub(super) fn of(fleet: &'a Fleet, mut all: Named<'a>, name: &'a str, victim: &'a Bundle) -> Self {
         let dependencies = fleet.delivery().dependencies(victim);
@@ -94,7 +105,8 @@ impl<'a> Suspects<'a> {
                 cleared = if is_common { on_trial.clone() } else { before & &on_trial };
             }
             let is_suspected_everywhere = bundle.rollout.is_none() && fails_without_release;
-            Candidate { name: other, bundle, on_trial, cleared, down, is_suspected_everywhere }
+            let skipped = skipped_suspects(other, bundle, victim);
+            Candidate { name: other, bundle, on_trial, skipped, cleared, down, is_suspected_everywhere }
         };
         Self { fleet, name, victim, candidates: all.into_iter().map(candidate).collect() }
     }

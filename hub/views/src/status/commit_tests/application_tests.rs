@@ -231,6 +231,18 @@ fn two_commits_are_named_and_the_innocent_one_goes_on_after_a_rollback_of_the_ot
     assert!(hub.roll_back().fails(WEB).advance(5).works(WEB).advance(10).assigns_db(["db2"; 3]));
 }
 
+#[test]
+fn skipping_the_cluster_does_not_clear_one_of_two_commits() {
+    let mut hub = Hub::new();
+    let action = RolloutAction::Skip { cluster: "a".into() };
+    fail_after_two_commits(&mut hub);
+    let goal = hub.fleet.action_digest(&hub.fleet.bundles()[DB], &action);
+    hub.operate(OperatorAction::Rollout { bundle: DB.into(), goal, action }).advance(10);
+    hub.says_in("b", DB, Verdict::Passing).says_in("c", DB, Verdict::Passing).advance(60);
+    assert!(hub.assigns(AT_CANARY) && hub.assigns_db(["db2"; 3]));
+    hub.shows(WEB, RolloutState::Blocked, "33333333 in main/web and 44444444 in main/db");
+}
+
 /// The release of `web` is still starting when one of `db` arrives, and never becomes ready.
 fn stall_after_two_commits(hub: &mut Hub) -> &mut Hub {
     hub.commit(3, "two").says(WEB, Verdict::Pending).advance(1).commit_db(4, "db2").works(DB).advance(60)

@@ -44,7 +44,7 @@ use crate::state::delivery::rollouts::rollback::may_roll_back;
 use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::delivery::tidy_bundle;
 use crate::state::rollout::State;
-use crate::state::{Bundle, Candidate, ClusterId, Revision, RollbackTarget};
+use crate::state::{Bundle, Candidate, ClusterId, PairId, Revision, RollbackTarget};
 
 /// What a new goal does to a rollout that is in progress, pinned, or follows another bundle's rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +84,18 @@ pub(super) trait Rules {
 
     /// Whether a withdrawal names the dependency that it failed with, in place of a `JointFailure`.
     fn links_withdrawals(&self) -> bool;
+
+    /// Whether a stage's withdrawal outlasts the clusters in which the release failed. It decides what is stored.
+    fn passes_withdrawals_on(&self) -> bool;
+
+    /// The index of the bundle's last change in a pair that the cluster had before its assignment.
+    fn index_of_way_back(
+        &self,
+        view: &DeliveryView<'_>,
+        bundle: &Bundle,
+        cluster: ClusterId,
+        pair: PairId,
+    ) -> Option<usize>;
 }
 
 struct CurrentRules;
@@ -128,6 +140,22 @@ impl Rules for CurrentRules {
 
     fn links_withdrawals(&self) -> bool {
         false
+    }
+
+    fn passes_withdrawals_on(&self) -> bool {
+        true
+    }
+
+    /// A restored hub may have no revision for the pair, which is then taken to lack only the assignment's last change.
+    fn index_of_way_back(
+        &self,
+        view: &DeliveryView<'_>,
+        bundle: &Bundle,
+        cluster: ClusterId,
+        pair: PairId,
+    ) -> Option<usize> {
+        let index = |pair: PairId| view.index_of_pair(bundle, cluster, pair);
+        index(pair).or_else(|| index(*bundle.assignments.pairs.get(&cluster)?)?.checked_sub(1))
     }
 }
 

@@ -225,6 +225,10 @@ pub(super) fn automatic(view: &DeliveryView<'_>, bundle: &Bundle) -> Option<Roll
             plan.stranded.extend(assigned.is_some().then_some(cluster));
         } else if pair != assigned {
             plan.changes.insert(cluster, pair);
+            // The site is back on what it ran, so a release that it had missed is an update like any other.
+            let ran = view.delivery.pair_of(bundle.way_back(cluster));
+            let has_missed = pair.zip(ran).is_some_and(|(target, ran)| target != ran);
+            plan.updated.extend((has_missed && bundle.reports.reverted().contains(cluster)).then_some(cluster));
         }
     }
     let (cluster, pair) = plan.changes.first_key_value()?;
@@ -278,8 +282,9 @@ pub(super) fn dependent(view: &DeliveryView<'_>, bundle: &Bundle, dependency: &B
             .revisions
             .iter()
             .rfind(|revision| bundle.past.changes.index_at(view.sources, &revision.commit) < index);
-        let is_earlier =
-            |cluster: ClusterId, pair: PairId| view.index_of_pair(bundle, cluster, pair).is_some_and(|own| own < index);
+        let is_earlier = |cluster: ClusterId, pair: PairId| {
+            view.rules().index_of_way_back(view, bundle, cluster, pair).is_some_and(|own| own < index)
+        };
         let own = |cluster: ClusterId| bundle.way_back(cluster).filter(|pair| is_earlier(cluster, *pair));
         let earlier = ways_back((view, bundle), ceiling, &clusters, Newcomers::FollowPeers, own);
         plan.stranded.extend(clusters.iter().filter(|cluster| !earlier.contains_key(cluster)));

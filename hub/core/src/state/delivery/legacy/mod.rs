@@ -30,7 +30,7 @@ use proto_model::Digest;
 
 use super::DeliveryView;
 use super::decisions::{RollbackPlan, Rules, Succession};
-use crate::state::{Bundle, ClusterId, Revision, RollbackTarget};
+use crate::state::{Bundle, ClusterId, PairId, Revision, RollbackTarget};
 
 /// The rules by which every replica decides for itself, below level 12.
 pub(super) struct OldRules;
@@ -77,5 +77,19 @@ impl Rules for OldRules {
 
     fn links_withdrawals(&self) -> bool {
         true
+    }
+
+    fn passes_withdrawals_on(&self) -> bool {
+        false
+    }
+
+    fn index_of_way_back(
+        &self,
+        view: &DeliveryView<'_>,
+        bundle: &Bundle,
+        cluster: ClusterId,
+        pair: PairId,
+    ) -> Option<usize> {
+        view.index_of_pair(bundle, cluster, pair)
     }
 }

@@ -154,6 +154,10 @@ pub(super) fn roll_back_failed(handler: &mut DeliveryHandler<'_>, bundle: &mut B
     if let Some(plan) = handler.ask_rollback(&next, |rules, view| rules.automatic_rollback(view, &next)) {
         let goal = plan.goal(handler.delivery, &next);
         start_rollback(handler, &mut next, goal, plan.revision, &plan.stranded);
+        if let Some(rollback) = next.rollout.as_mut().map(Arc::make_mut) {
+            rollback.broken.0 -= &plan.updated;
+            rollback.updates = Bits(plan.updated);
+        }
         withdraw_rolled_back(handler.delivery, &mut next, &rollout);
         *bundle = next;
     }

@@ -117,16 +117,18 @@ impl DeliveryView<'_> {
         self.has_same_last_change(bundles, cluster) || self.tried_together(bundles, cluster).is_some()
     }
 
-    /// Whether such a commit is the last that changed `one`, or has failed there. Another release on top does not answer for `other`.
+    /// Whether such a commit is the last that changed `one`. Or it has failed there, and is the last that changed `other`.
+    /// Another release on top does not answer for `other`.
     pub(in crate::state) fn answers_for(&self, [one, other]: [&Bundle; 2], cluster: ClusterId) -> bool {
         let index = |commit: &str| one.past.changes.index_at(self.sources, commit);
+        let is_last = |bundle: &Bundle, commit: &str| {
+            let index = |commit: &str| bundle.past.changes.index_at(self.sources, commit);
+            self.delivery.assigned_commit(bundle, cluster).is_some_and(|assigned| index(assigned) == index(commit))
+        };
         let is_on_trial = |shared: usize| {
+            let mut failed = one.past.rollouts.iter().filter(|past| matches!(past.state, State::Failed(_)));
             self.delivery.assigned_commit(one, cluster).is_some_and(|commit| index(commit) == shared)
-                || one
-                    .past
-                    .rollouts
-                    .iter()
-                    .any(|past| matches!(past.state, State::Failed(_)) && index(&past.commit) == shared)
+                || failed.any(|past| index(&past.commit) == shared && is_last(other, &past.commit))
         };
         self.has_same_last_change([one, other], cluster)
             || self.tried_together([one, other], cluster).is_some_and(is_on_trial)
@@ -172,7 +174,7 @@ impl DeliveryView<'_> {
         let restored = lasting_pairs(stopped).get(&cluster)?;
         stopped.goals.latest_goal().get(&cluster).filter(|latest| *latest != restored)?;
         let own = self.index_of_pair(bundle, cluster, *lasting_pairs(bundle).get(&cluster)?)?;
-        let other = self.index_of_pair(stopped, cluster, *restored)?;
+        let other = self.rules().index_of_way_back(self, stopped, cluster, *restored)?;
         shared.iter().find(|shared| {
             shared.reaches(cluster) && shared.own <= own && stopped.past.changes.lacks(other, shared.other)
         })

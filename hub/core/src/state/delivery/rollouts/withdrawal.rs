@@ -8,6 +8,7 @@
 //! | the hub updates `proxy` | this module, from [`GoalChanges`](crate::state::GoalChanges) | still withdrawn |
 //! | the hub updates `web` | the same | a fix |
 //! | someone moves the Deployment to another bundle | `planner::withdrawn`, from the objects | still withdrawn |
+//! | someone moves the failed clusters to another stage | this module, from level 12 | still withdrawn |
 //! | someone changes any object of the bundle | | a fix |
 //! | a fix for another bundle whose part of the commit failed with it | `decisions::restart` | a fix |
 
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 use hub_desired::goal::{Bits, Pair};
 use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
+use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::delivery::DeliveryHandler;
@@ -23,7 +25,7 @@ use crate::state::delivery::bundle::Proofs;
 use crate::state::delivery::rollouts::actions::{clear_rejected, has_rejected_content, reject};
 use crate::state::delivery::rollouts::supersede::{as_failed, new_rollout, start_next_rollout};
 use crate::state::rollout::{Attribution, State};
-use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, stored_text};
+use crate::state::{Bundle, Cluster, ClusterId, Column, Delivery, PairId, stored_text};
 
 /// It decides what is stored, so it cannot change within a level.
 const SAMPLES_MAX: usize = 8;
@@ -278,6 +280,33 @@ pub(super) fn lift_linked_withdrawals(handler: &mut DeliveryHandler<'_>) {
     }
 }
 
+/// The clusters that a stage's withdrawal passes to when all of its own have gone to other stages: those for which the
+/// goal still has the withdrawn change, unproven. Nothing else would keep the release from being proven without them.
+fn heirs_of(
+    handler: &DeliveryHandler<'_>,
+    bundle: &Bundle,
+    withdrawal: &Withdrawal,
+    goal: &Column<PairId>,
+    commit: &str,
+) -> RoaringBitmap {
+    let has_moved = |cluster: ClusterId| {
+        let is_kept = |known: &Cluster| known.leaving.is_none() && !known.is_undeclared();
+        !goal.contains_key(&cluster) && handler.membership.by_number(cluster).is_some_and(|(_, known)| is_kept(known))
+    };
+    let changes = &bundle.past.changes;
+    let index = |commit: &str| changes.index_at(handler.sources, commit);
+    let applies = handler.view().rules().passes_withdrawals_on()
+        && bundle.goals.stage.is_some()
+        && withdrawal.clusters.0.iter().all(has_moved)
+        && withdrawal.repeated_by.as_deref().is_some_and(|last| index(last) == index(commit));
+    if !applies {
+        return RoaringBitmap::new();
+    }
+    let change = index(&withdrawal.commit);
+    let unproven = goal.changed_keys(&bundle.proofs.proven).filter(|cluster| goal.contains_key(cluster));
+    unproven.filter(|cluster| changes.reaches(change, *cluster)).collect()
+}
+
 /// Rejects the goal of a later commit too, if the hub has only updated other images since the withdrawn one.
 pub(in crate::state::delivery) fn extend_withdrawal(
     handler: &DeliveryHandler<'_>,
@@ -286,6 +315,11 @@ pub(in crate::state::delivery) fn extend_withdrawal(
     commit: &str,
 ) {
     let Some(withdrawal) = bundle.proofs.withdrawal.clone() else { return };
+    let heirs = heirs_of(handler, bundle, &withdrawal, goal, commit);
+    if !heirs.is_empty() {
+        let passed_on = Withdrawal { clusters: Bits(heirs), ..Withdrawal::clone(&withdrawal) };
+        return repeat_withdrawal(handler.delivery, bundle, &passed_on, goal, commit);
+    }
     let Some(last) = withdrawal.repeated_by.as_deref().filter(|last| *last != commit || withdrawal.awaits_rendering)
     else {
         return;
