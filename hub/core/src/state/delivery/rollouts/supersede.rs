@@ -442,6 +442,16 @@ pub(in crate::state::delivery) fn is_stalled(bundle: &Bundle) -> bool {
         || bundle.awaits_evidence()
         || awaits_other_bundle(bundle)
         || awaits_passed_gate(bundle)
+        || awaits_failed_catch_up(bundle)
+}
+
+/// Whether the rollout has only the proven release to hand out, and that has failed in a cluster which had missed it.
+fn awaits_failed_catch_up(bundle: &Bundle) -> bool {
+    bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running).is_some_and(|rollout| {
+        let has_failure = !rollout.catch_ups.failed().is_subset(&rollout.skipped.0);
+        let waiting = || &rollout.members.0 & &bundle.proofs.missed.0 & &rollout.approval_scope.exempt.0;
+        has_failure && !waiting().is_empty() && rollout.without_exempt(&rollout.moved.0).is_empty()
+    })
 }
 
 /// Whether no cluster has tried the goal, and all that could are offline or suspended. From level 10.
