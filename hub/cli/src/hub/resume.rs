@@ -113,6 +113,7 @@ fn describe_changes(status: &FleetStatus, rollouts: &[RolloutDetails]) -> String
     }
     if let Some(count) = status.recovery.map(|recovery| recovery.unreported_clusters).filter(|count| *count > 0) {
         let _ = writeln!(text, "Clusters that have not reported yet, and are shown as in the backup: {count}.");
+        text += "Add no cluster before they report: it could get the backup's release, even one withdrawn since.\n";
     }
     let unread = Vec::from_iter(status.sources.iter().filter(|source| !is_read(source)).map(|source| &*source.name));
     if !unread.is_empty() {

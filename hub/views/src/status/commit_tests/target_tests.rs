@@ -281,3 +281,15 @@ fn a_returning_cluster_gets_no_unfinished_release_that_git_has_reverted() {
     replace_before_the_last_wave(hub.offline(&["b"])).commit(4, "one").offline(&[]);
     assert!(hub.assigns(["one"; 3]));
 }
+
+/// A known fault, listed in docs/known-faults.md: the new cluster should wait, or get what the others run.
+#[test]
+fn known_fault_cluster_that_joins_a_restored_hub_before_any_report_gets_the_backups_release() {
+    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    hub.overrides.insert("c", "");
+    let backup = hub.waves("", "", "").commit(1, "one").settle().fleet.clone();
+    hub.commit(2, "two").settle().restore(backup, &["c"]).operate(OperatorAction::ResumeHub);
+    hub.overrides.clear();
+    hub.publish(3);
+    assert_eq!(hub.fleet.assigned(&hub.fleet.bundles()[WEB], 2), Some(pair("one")));
+}
