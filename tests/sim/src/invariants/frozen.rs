@@ -92,8 +92,7 @@ impl Model {
                 let was = old.and_then(|old| before.assigned(old, known.number));
                 let is = after.assigned(bundle, known.number);
                 // A replaced cluster is empty, so taking a withdrawn assignment from it changes nothing there.
-                let is_replaced = after.clusters().get(cluster).is_some_and(|now| now.incarnation != known.incarnation);
-                if was == is || is.is_none() && is_replaced {
+                if was == is || is.is_none() && super::is_being_replaced(before, after, known.number) {
                     continue;
                 }
                 let deployment = (known.number, name.clone());

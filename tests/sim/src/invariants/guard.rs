@@ -277,9 +277,8 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
                 continue;
             }
             // A replacement gets no entry for a withdrawn release, and a spoke deletes nothing without one.
-            let incarnation = |fleet: &Fleet| fleet.by_number(*cluster).map(|(_, known)| known.incarnation);
             let is_removed = after.bundles().get(name).is_none_or(|now| now.assignments.removing().contains(*cluster));
-            if incarnation(before) != incarnation(after) && !is_removed {
+            if super::is_being_replaced(before, after, *cluster) && !is_removed {
                 continue;
             }
             let was = before.assigned(bundle, *cluster);

@@ -270,3 +270,10 @@ pub fn written(op: &Op) -> Option<Identity> {
         _ => None,
     }
 }
+
+/// Whether an entry replaces a cluster, or enrolls its replacement. That has been sent no assignment yet.
+fn is_being_replaced(before: &Fleet, after: &Fleet, cluster: u32) -> bool {
+    before.by_number(cluster).zip(after.by_number(cluster)).is_some_and(|((_, was), (_, is))| {
+        was.incarnation != is.incarnation || was.incarnation > 1 && was.key.is_none() && is.key.is_some()
+    })
+}
