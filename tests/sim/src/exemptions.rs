@@ -107,6 +107,10 @@ exemptions! {
         /// Only the hub's next image has replaced a bad tag that a person wrote
         RetryAfterHandEditedTag,
     }
+    "A rollout leaves a wave only after its soak" {
+        /// A rollout that returns to an earlier wave does not first wait for clusters that only get the proven release or leave for another stage
+        SoakResumesAfterReturn,
+    }
     "`maxConcurrent`" {
         /// In a rollback, clusters that have failed, are held or have no enrolled spoke take no slot
         BrokenClusterTakesNoSlot,

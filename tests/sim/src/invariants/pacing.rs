@@ -10,6 +10,7 @@ use hub_desired::source::catalog::spec::OnFailure;
 use roaring::RoaringBitmap;
 
 use super::{Context, Invariant, Occurrence};
+use crate::exemptions::Exemption;
 
 /// The longest time between planning an entry and committing it.
 const ENTRY_MILLIS: u64 = 1_600;
@@ -96,8 +97,16 @@ impl Pacing {
         self.soaks = soaks;
     }
 
-    /// Checks that every updated cluster of the current wave group has been settled for the soak time.
-    fn check_soak(&self, name: &str, rollout: &Rollout, fleet: &Fleet, now_millis: u64) -> Result<(), String> {
+    /// Checks that every updated cluster of the group that `step` leaves has been settled for the soak time.
+    fn check_soak(
+        &self,
+        name: &str,
+        rollout: &Rollout,
+        step: &Step,
+        fleet: &Fleet,
+        context: &Context<'_>,
+    ) -> Result<(), String> {
+        let now_millis = context.now_millis;
         let Some(at) = rollout.current.as_ref().filter(|_| !skips_gates(rollout)) else { return Ok(()) };
         let soak = rollout.policy.waves.get(at.wave as usize).map_or(0, |wave| wave.soak.secs * 1_000);
         let mut excused = &(&rollout.failed.0 | &rollout.skipped.0) | &rollout.deferred.0;
@@ -112,6 +121,11 @@ impl Pacing {
             || rollout.policy.on_failure == OnFailure::Continue
         {
             excused |= outages;
+        }
+        // The rollout enters this group again, and they are checked when it goes on from there.
+        let goes_back = matches!(step, Step::Enter(next, _) if next.wave < at.wave);
+        if context.exemptions.applies(Exemption::SoakResumesAfterReturn, goes_back) {
+            excused |= &rollout.approval_scope.exempt.0;
         }
         for cluster in (&rollout.members.0 & &rollout.moved.0) - excused - standing_still(fleet, name) {
             if lost_assignment(fleet, name, cluster) {
@@ -129,7 +143,13 @@ impl Pacing {
         Ok(())
     }
 
-    fn check_moves(&self, moves: &BundleMoves, before: &Fleet, after: &Fleet, now_millis: u64) -> Result<(), String> {
+    fn check_moves(
+        &self,
+        moves: &BundleMoves,
+        before: &Fleet,
+        after: &Fleet,
+        context: &Context<'_>,
+    ) -> Result<(), String> {
         let (Some(previous), Some(current)) = (before.bundles().get(&moves.bundle), after.bundles().get(&moves.bundle))
         else {
             return Ok(());
@@ -138,7 +158,7 @@ impl Pacing {
         let mut rollout = rollout.clone();
         for step in &moves.steps {
             if matches!(step, Step::Enter(..) | Step::End) {
-                self.check_soak(&moves.bundle, &rollout, before, now_millis)?;
+                context.exemptions.judge(|| self.check_soak(&moves.bundle, &rollout, step, before, context))?;
             }
             rollout.apply_step(step, after.clock_millis());
         }
@@ -197,7 +217,7 @@ impl Invariant for Pacing {
             Occurrence::Applied { entry, before, after } => {
                 for command in &entry.commands {
                     if let Command::Move(moves) = command {
-                        self.check_moves(moves, before, after, context.now_millis)?;
+                        self.check_moves(moves, before, after, context)?;
                     }
                 }
                 self.record_settled(after, context.now_millis);
