@@ -8,13 +8,13 @@ bundles:
   gateway: {dependsOn: [{bundle: api}, {bundle: indexer}]}
 
 runtime:
-  packages: [nginx=1.30.0, redis-server=8.8.0, python=3.12.15]
+  packages: [nginx=1.30.0, redis-server=8.8.0, python=3.15.1]
   paths:
   - bin/{redis-server,redis-cli,python3}
   - sbin/nginx
-  - lib/python3.12/{*.py,__pycache__,collections,email,encodings,html,http,re,urllib}
-  - lib/python3.12/lib-dynload/{_bisect,_datetime,_random,_sha2,_socket,_struct}.*
-  - lib/python3.12/lib-dynload/{array,binascii,math,select,unicodedata}.*
+  - lib/python3.15/{*.py,__pycache__,collections,email,encodings,html,http,importlib,re,string,urllib}
+  - lib/python3.15/lib-dynload/{_bisect,_math_integer,_random,_sha2,_socket,_struct}.*
+  - lib/python3.15/lib-dynload/{array,binascii,math,select,unicodedata}.*
 
 images:
   redis:

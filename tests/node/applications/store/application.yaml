@@ -7,15 +7,17 @@ bundles:
   edge: {dependsOn: [{bundle: app}]}
 
 runtime:
-  packages: [postgresql=18.6, nginx=1.30.0, redis-server=8.8.0, python=3.12.15, psycopg2=2.9.11]
+  # conda-forge has no psycopg2 for Python 3.15 yet.
+  packages: [postgresql=18.6, nginx=1.30.0, redis-server=8.8.0, python=3.14.8, psycopg2=2.9.11]
   paths:
   - bin/{postgres,initdb,psql,redis-server,python3}
   - sbin/nginx
   - lib/{plpgsql,dict_snowball}.so
   - share/{*.sql,*.sample,postgres.bki,sql_features.txt,extension/plpgsql*,timezonesets,tsearch_data,zoneinfo/UTC}
-  - lib/python3.12/{*.py,__pycache__,collections,email,encodings,html,http,json,re,urllib,site-packages/psycopg2}
-  - lib/python3.12/lib-dynload/{_bisect,_contextvars,_datetime,_decimal,_json,_random,_sha2,_socket,_ssl,_struct}.*
-  - lib/python3.12/lib-dynload/{array,binascii,math,select,unicodedata}.*
+  - lib/python3.14/{*.py,__pycache__,collections,email,encodings,html,http,importlib,json,pathlib,re,string,urllib}
+  - lib/python3.14/site-packages/psycopg2
+  - lib/python3.14/lib-dynload/{_bisect,_decimal,_json,_random,_sha2,_socket,_ssl,_struct}.*
+  - lib/python3.14/lib-dynload/{array,binascii,math,select,unicodedata}.*
 
 images:
   postgres:
