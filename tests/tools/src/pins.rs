@@ -203,7 +203,7 @@ impl Program {
             // The conda-forge package has no promtool.
             Self::Promtool => &[PROMETHEUS_DEB, GoInstall("github.com/prometheus/prometheus/cmd/promtool@v0.316.0")],
             Self::Nextest => &[Conda("cargo-nextest=0.9.132"), Cargo("cargo-nextest@0.9.132")],
-            Self::Node => &[Path, Conda("nodejs=22.22.3")],
+            Self::Node => &[Path, Conda("nodejs=26.10.0")],
             Self::Chromium => &[Path, Source::DebianChromium],
             Self::Sops => &[Conda("go-sops=3.13.1"), GoInstall("github.com/getsops/sops/v3/cmd/sops@v3.13.1")],
             Self::AgeKeygen => &[Conda("age=1.3.1"), Debian(&["age"])],
@@ -212,11 +212,11 @@ impl Program {
                 &[Conda("crane=0.21.6"), GoInstall("github.com/google/go-containerregistry/cmd/crane@v0.21.6")]
             }
             Self::Cosign => &[Conda("cosign=3.0.4"), GoInstall("github.com/sigstore/cosign/v3/cmd/cosign@v3.0.4")],
-            // 2.19 is the last version for Python 3.11. It prints a deprecation warning with a newer cryptography.
-            Self::AnsiblePlaybook => &[Conda("ansible-core=2.20.3"), Pip("ansible-core==2.19.15 cryptography==46.0.3")],
+            // ansible-core prints a deprecation warning with cryptography 51.
+            Self::AnsiblePlaybook => &[Conda("ansible-core=2.20.3"), Pip("ansible-core==2.22.1 cryptography==50.0.2")],
             Self::Sshd => &[Conda("openssh=10.2p1"), Debian(&["openssh-server"])],
-            Self::Ruff => &[Conda("ruff=0.16.9"), Pip("ruff==0.16.9")],
-            Self::Mypy => &[Conda("mypy=2.3.0"), Pip("mypy==2.3.0")],
+            Self::Ruff => &[Conda("ruff=0.16.9"), Pip("ruff==0.17.8")],
+            Self::Mypy => &[Conda("mypy=2.3.0"), Pip("mypy==2.5.0")],
             Self::Shellcheck => &[Conda("shellcheck=0.11.0"), Debian(&["shellcheck"])],
             Self::CargoDeny => &[Conda("cargo-deny=0.19.0"), Cargo("cargo-deny@0.19.0")],
             Self::Actionlint => {
