@@ -1,6 +1,6 @@
 module drover.dev/tests/tools/gitea
 
-go 1.26.2
+go 1.27.0
 
 // As Gitea's own go.mod has them.
 replace (

@@ -1,6 +1,6 @@
 module drover.dev/tests/tools/operators
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/fluxcd/flagger/cmd/flagger
