@@ -27,17 +27,17 @@ static const struct faults none;
 
 static const struct faults *faults(void) {
     static const struct faults *mapped;
-    if (mapped == NULL) {
+    if (mapped == nullptr) {
         const char *path = getenv("DROVER_TEST_FAULTS");
-        int file = path == NULL ? -1 : open(path, O_RDONLY | O_CLOEXEC);
-        void *map = file < 0 ? MAP_FAILED : mmap(NULL, sizeof none, PROT_READ, MAP_SHARED, file, 0);
+        int file = path == nullptr ? -1 : open(path, O_RDONLY | O_CLOEXEC);
+        void *map = file < 0 ? MAP_FAILED : mmap(nullptr, sizeof none, PROT_READ, MAP_SHARED, file, 0);
         mapped = map == MAP_FAILED ? &none : map;
         if (file >= 0) close(file);
     }
     return mapped;
 }
 
-#define NEXT(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
+#define NEXT(name) ((typeof(&name))dlsym(RTLD_NEXT, #name))
 
 static int sync_with(int (*sync)(int), int file) {
     /* In steps, so that a test can end a hang. */
@@ -54,14 +54,14 @@ int fsync(int file) { return sync_with(NEXT(fsync), file); }
 int fdatasync(int file) { return sync_with(NEXT(fdatasync), file); }
 
 /* Writes to sockets, pipes and log output never fail, so that the process can still report the error. */
-static int should_fail(int file) {
+static bool should_fail(int file) {
     struct stat info;
-    if (faults()->write_errno == 0 || file <= STDERR_FILENO || fstat(file, &info) != 0 || !S_ISREG(info.st_mode)) return 0;
+    if (faults()->write_errno == 0 || file <= STDERR_FILENO || fstat(file, &info) != 0 || !S_ISREG(info.st_mode)) return false;
     errno = (int)faults()->write_errno;
-    return 1;
+    return true;
 }
 
-static int is_file(int file) {
+static bool is_file(int file) {
     struct stat info;
     return file > STDERR_FILENO && fstat(file, &info) == 0 && S_ISREG(info.st_mode);
 }
@@ -70,7 +70,7 @@ static int is_file(int file) {
 static ssize_t counted(int file, ssize_t result) {
     static long changes;
     const char *limit = getenv("DROVER_TEST_KILL_AFTER");
-    if (limit == NULL || result < 0 || (file >= 0 && !is_file(file))) return result;
+    if (limit == nullptr || result < 0 || (file >= 0 && !is_file(file))) return result;
     if (__atomic_add_fetch(&changes, 1, __ATOMIC_SEQ_CST) == atol(limit)) raise(SIGKILL);
     return result;
 }
@@ -99,14 +99,14 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 /* With DROVER_TEST_HOSTS="NAME=IP NAME=IP ...", a name under .test has the listed addresses, in order, and no DNS server
  * is asked for it. glibc frees a list node by node, so two lists can be joined. */
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
-    const char *hosts = getenv("DROVER_TEST_HOSTS"), *suffix = name == NULL ? NULL : strrchr(name, '.');
-    if (hosts == NULL || suffix == NULL || strcmp(suffix, ".test") != 0) return NEXT(getaddrinfo)(name, service, hints, found);
+    const char *hosts = getenv("DROVER_TEST_HOSTS"), *suffix = name == nullptr ? nullptr : strrchr(name, '.');
+    if (hosts == nullptr || suffix == nullptr || strcmp(suffix, ".test") != 0) return NEXT(getaddrinfo)(name, service, hints, found);
     struct addrinfo **end = found;
     char host[256], ip[64];
-    *found = NULL;
+    *found = nullptr;
     for (int used; sscanf(hosts, " %255[^=]=%63s%n", host, ip, &used) == 2; hosts += used) {
         if (strcmp(host, name) != 0 || NEXT(getaddrinfo)(ip, service, hints, end) != 0) continue;
-        while (*end != NULL) end = &(*end)->ai_next;
+        while (*end != nullptr) end = &(*end)->ai_next;
     }
-    return *found == NULL ? EAI_NONAME : 0;
+    return *found == nullptr ? EAI_NONAME : 0;
 }

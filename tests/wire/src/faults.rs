@@ -81,7 +81,8 @@ fn build() -> Result<(tempfile::TempDir, PathBuf)> {
     let (source, library) = (dir.path().join("faults.c"), dir.path().join("faults.so"));
     std::fs::write(&source, include_str!("faults.c"))?;
     let mut compile = Command::new("cc");
-    compile.args(["-O1", "-shared", "-fPIC", "-Wall", "-Werror", "-o"]).arg(&library).arg(&source).arg("-ldl");
+    compile.args(["-std=c23", "-O1", "-shared", "-fPIC", "-Wall", "-Werror"]);
+    compile.arg("-o").arg(&library).arg(&source).arg("-ldl");
     run(compile)?;
     ensure!(library.is_file(), "the C compiler produced no library");
     Ok((dir, library))
