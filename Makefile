@@ -51,7 +51,7 @@ SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
 help:
 	@echo 'make demo                 run a hub and eleven in-memory clusters on this machine'
-	@echo 'make demo CLUSTERS=kube   run a hub and three real Kubernetes clusters (needs Go 1.26)'
+	@echo 'make demo CLUSTERS=kube   run a hub and three real Kubernetes clusters (needs Go 1.27)'
 	@echo 'make demo DIR=fleet       run the in-memory demo and keep its state in a folder'
 	@echo 'make build                build drover, drover-hub and drover-spoke in target/debug'
 	@echo 'make release              build drover and drover-hub with the release profile'

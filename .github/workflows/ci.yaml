@@ -38,7 +38,7 @@ jobs:
         fetch-depth: 0
         persist-credentials: false
     - uses: actions/setup-go@v6
-      with: {go-version: "1.26", cache: false}
+      with: {go-version: "1.27", cache: false}
     - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none}
     - run: .ci/prepare test

@@ -46,7 +46,7 @@ jobs:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     - uses: actions/setup-go@v6
-      with: {go-version: "1.26", cache: false}
+      with: {go-version: "1.27", cache: false}
     - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none}
     - uses: actions/download-artifact@v7

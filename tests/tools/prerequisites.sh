@@ -10,6 +10,8 @@ case "$*" in
 esac
 cache=${DROVER_TEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/drover}
 go_min=$(sed -n 's/^go //p' "$(dirname "$0")"/go/*/go.mod | cut -d. -f1,2 | sort -V | tail -1)
+python_min=3.15
+node_min=26
 export GOTOOLCHAIN=local
 status=0
 declare -A used_installers=() needed_gib=() free_gib=()
@@ -18,12 +20,13 @@ warning() { printf 'warning: missing %s\n  %s\n' "$1" "$2" >&2; }
 missing() { printf 'error: missing %s\n  %s\n' "$1" "$2" >&2; status=1; }
 missing_for_few() { if $is_complete; then missing "$@"; else warning "$@"; fi; }
 on_path() { type -P "$1" >/dev/null; }
+has_python() { python3 -c "import sys; sys.exit(sys.version_info < (${python_min/./, }))" 2>/dev/null; }
 
 can_install_with() {
   local version
   case $1 in
     go) version=$(go env GOVERSION) && printf '%s\n' "go$go_min" "$version" | sort -VC ;;
-    python3) python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' ;;
+    python3) has_python && python3 -c 'import ensurepip' ;;
     *) on_path "$1" ;;
   esac 2>/dev/null
 }
@@ -49,7 +52,7 @@ tools() {
     fi
     case $installer in
       go) installer="Go $go_min+" ;;
-      python3) installer='Python 3.11+ with venv' ;;
+      python3) installer="Python $python_min+ with venv" ;;
     esac
     remedy+="${remedy:+ or }$installer"
   done
@@ -90,12 +93,16 @@ if [ "$1" = dist ]; then
   can_install_with go || missing "Go $go_min+" 'put it on PATH; it builds Helm and Kustomize for the hub image'
   exit "$status"
 fi
+# Tests compile tests/wire/src/faults.c.
+if on_path cc && ! cc -std=c23 -E -x c /dev/null >/dev/null 2>&1; then
+  missing_for_few 'C23 support in cc' 'put GCC 16 on PATH as cc (conda-forge: gcc=16)'
+fi
 tools 'micromamba go' buf helm kubectl kustomize sops
 tools 'micromamba apt-get' age-keygen
 tools 'micromamba cargo' cargo-nextest
 tools 'PATH micromamba apt-get' gpg
 if [ "${2:-}" = --lint ]; then
-  on_path python3 || missing python3 'install Python 3 (Debian: apt install python3)'
+  has_python || missing "Python $python_min+" "put it on PATH as python3 (conda-forge: python=$python_min)"
 elif [ "$1" = quick ]; then
   exit "$status"
 fi
@@ -105,8 +112,8 @@ tools 'micromamba cargo' cargo-deny
 tools 'micromamba python3' ansible-playbook mypy ruff
 tools 'PATH micromamba' node
 # A Node.js on PATH is used instead of the pinned one.
-if on_path node && ! { on_path npm && printf '%s\n' v20.19 "$(node --version)" | sort -VC; }; then
-  missing_for_few 'Node.js 20.19+ with npm' 'upgrade the node on PATH, or remove it so that micromamba installs one'
+if on_path node && ! { on_path npm && printf '%s\n' "v$node_min" "$(node --version)" | sort -VC; }; then
+  missing_for_few "Node.js $node_min+ with npm" 'upgrade the node on PATH, or remove it so that micromamba installs one'
 fi
 [ "$1" != quick ] || exit "$status"
 

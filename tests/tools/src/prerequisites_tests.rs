@@ -100,6 +100,21 @@ fn quick_tests_need_an_installer_or_a_filled_cache() -> Result<()> {
 
 #[test]
 #[ignore = "needs make"]
+fn outdated_compilers_and_interpreters_are_named() -> Result<()> {
+    let machine = Machine::new(&["cargo", "git", "micromamba", "npm"])?;
+    machine.stub("cc", "exit 1")?;
+    machine.stub("python3", "exit 1")?;
+    machine.stub("node", "echo v24.16.0")?;
+    let (is_ok, printed) = machine.run("tests/tools/prerequisites.sh quick --lint")?;
+    assert!(!is_ok, "{printed}");
+    for text in ["missing C23", "missing Python 3.", "missing Node.js"] {
+        assert!(printed.contains(text), "{printed}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs make"]
 fn only_a_complete_run_requires_user_namespaces() -> Result<()> {
     let machine = Machine::new(&[])?;
     machine.stub("unshare", "exit 1")?;
