@@ -12,7 +12,7 @@ trap : INT TERM
 status=$?
 
 if [ "$status" -ne 0 ] && [ -n "$(ls "$DROVER_TEST_LOGS")" ]; then
-  kept=${1%/*/deps/*}/test-logs/$NEXTEST_BINARY_ID/$NEXTEST_TEST_NAME
+  kept=${1%/*/build/*/out/*}/test-logs/$NEXTEST_BINARY_ID/$NEXTEST_TEST_NAME
   rm -rf "$kept" && mkdir -p "$kept" && cp "$DROVER_TEST_LOGS"/* "$kept"
   find "$kept" -type f ! -name '*kube-*' ! -name '*etcd*' ! -name '*kwok*' -exec tail -v -n 20 {} + | cut -c 1-400 >&2
   echo "complete logs: $kept" >&2

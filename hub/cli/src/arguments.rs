@@ -238,7 +238,7 @@ pub fn parse_and_run() -> Result<ExitCode> {
     let context = arguments.context.clone().filter(|path| !path.is_empty()).map(PathBuf::from);
     let settings = Settings { context, request_timeout: arguments.request_timeout };
     if let Some(selector) = crate::labels::typed_selector(&matches) {
-        block_on(async {
+        let _ = block_on(async {
             crate::labels::warn_of_unknown(&selector, &settings).await;
             Ok(ExitCode::SUCCESS)
         })?;

@@ -106,7 +106,6 @@ impl Error {
     }
 
     /// Keep these in sync with the exit codes in `drover --help`.
-    #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             Self::Refused(_) | Self::Unsupported => 1,
@@ -152,7 +151,6 @@ pub fn describe(error: &anyhow::Error) -> String {
 }
 
 /// The exit code for any error; 1 unless an [`Error`] is among its causes.
-#[must_use]
 pub fn exit_code(error: &anyhow::Error) -> ExitCode {
     error.chain().find_map(|cause| cause.downcast_ref::<Error>()).map_or(ExitCode::FAILURE, Error::exit_code)
 }

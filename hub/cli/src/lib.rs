@@ -31,7 +31,6 @@ pub mod wait;
 use std::process::ExitCode;
 
 /// Parses the command line, runs the command and prints any error.
-#[must_use]
 pub fn main() -> ExitCode {
     // Rendering runs in child processes of this same binary.
     if let Some(code) = hub_render::child_main() {

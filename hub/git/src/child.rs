@@ -31,7 +31,6 @@ pub fn child_main() -> Option<ExitCode> {
 }
 
 /// Runs as the fetch child regardless of the arguments, for test binaries.
-#[must_use]
 pub fn child_run() -> ExitCode {
     let mut request = String::new();
     if std::io::stdin().lock().read_line(&mut request).is_err() {

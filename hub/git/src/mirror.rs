@@ -63,7 +63,7 @@ fn open_at(git: &Path) -> gix::Result<gix::Repository> {
 /// decompress to any size, so allocations are limited.
 fn trusted() -> gix::open::Options {
     let limit = format!("gitoxide.objects.allocLimit={}", limits::UNPACK_BYTES_MAX);
-    gix::open::Options::isolated().with(gix::sec::Trust::Full).config_overrides([limit])
+    gix::open::Options::isolated().with_trust(gix::sec::Trust::Full).config_overrides([limit])
 }
 
 /// The most recently fetched commit, if it and its tree are present.

@@ -13,7 +13,7 @@ use gix::protocol::transport::client::blocking_io::http::options::FollowRedirect
 use gix::protocol::transport::client::blocking_io::{Transport, connect, http};
 use gix::remote::fetch::{Prepare, RefMap, Shallow, Tags};
 use gix::remote::{Connection, Direction, ref_map};
-use gix::sec::identity::Account;
+use gix::sec::identity::Credentials::UsernamePassword;
 use hub_credentials::{Credentials, TOKEN_USER};
 use hub_desired::source::credentials::Login;
 use hub_http::{Tls, secret_header};
@@ -337,6 +337,7 @@ fn contains_any(text: &str, parts: &[&str]) -> bool {
 fn supply_credentials(action: Action, login: Option<&Login>) -> Option<Outcome> {
     let Action::Get(context) = action else { return None };
     let Some(Login::Basic { user, password }) = login else { return None };
-    let identity = Account { username: user.clone(), password: password.to_string(), oauth_refresh_token: None };
-    Some(Outcome { identity, next: NextAction::from(Context { url: context.url, ..Context::default() }) })
+    let credentials =
+        UsernamePassword { username: user.clone(), password: password.to_string(), oauth_refresh_token: None };
+    Some(Outcome { credentials, next: NextAction::from(Context { url: context.url, ..Context::default() }) })
 }

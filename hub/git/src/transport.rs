@@ -14,7 +14,7 @@ use gix::protocol::transport::client::blocking_io::{RequestWriter, SetServiceRes
 use gix::protocol::transport::client::{Capabilities, Error, MessageKind, TransportWithoutIO, WriteMode};
 use gix::protocol::transport::{Protocol, Service};
 use gix::remote::Direction;
-use gix::sec::identity::Account;
+use gix::sec::identity::Credentials;
 
 /// Removed from the server's advertisement in protocols v0 and v1.
 const HIDDEN_CAPABILITIES: [&str; 2] = ["thin-pack", "deepen-relative"];
@@ -55,8 +55,8 @@ impl Transport for FilteredTransport {
 }
 
 impl TransportWithoutIO for FilteredTransport {
-    fn set_identity(&mut self, identity: Account) -> Result<(), Error> {
-        self.0.set_identity(identity)
+    fn set_credentials(&mut self, credentials: Credentials) -> Result<(), Error> {
+        self.0.set_credentials(credentials)
     }
 
     fn to_url(&self) -> Cow<'_, BStr> {

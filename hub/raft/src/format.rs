@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use openraft::{BasicNode, CommittedLeaderId, EntryPayload, LeaderId};
+use openraft::vote::leader_id_adv::{CommittedLeaderId, LeaderId};
+use openraft::{BasicNode, EntryPayload};
 use proto_model::Digest;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -30,7 +31,7 @@ pub(crate) enum Malformed {
     Corrupt(&'static str),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct LogIdRecord {
     pub(crate) term: u64,
     pub(crate) node: u64,
@@ -60,7 +61,7 @@ impl From<LogId> for LogIdRecord {
 
 impl From<LogIdRecord> for LogId {
     fn from(id: LogIdRecord) -> Self {
-        Self::new(CommittedLeaderId::new(id.term, id.node), id.index)
+        Self::new(CommittedLeaderId { term: id.term, node_id: id.node }, id.index)
     }
 }
 
@@ -72,7 +73,7 @@ impl From<Vote> for VoteRecord {
 
 impl From<VoteRecord> for Vote {
     fn from(vote: VoteRecord) -> Self {
-        Self { leader_id: LeaderId::new(vote.term, vote.node), committed: vote.committed }
+        Self { leader_id: LeaderId { term: vote.term, node_id: vote.node }, committed: vote.committed }
     }
 }
 
@@ -102,7 +103,8 @@ impl From<MembershipRecord> for Membership {
     fn from(record: MembershipRecord) -> Self {
         let nodes: BTreeMap<u64, BasicNode> =
             record.nodes.into_iter().map(|(id, addr)| (id, BasicNode { addr })).collect();
-        Self::new(record.voters, nodes)
+        // openraft lists every voter among the nodes, so only a record from elsewhere could fail.
+        Self::new(record.voters.clone(), nodes).unwrap_or_else(|_| Self::new_with_defaults(record.voters, []))
     }
 }
 
@@ -198,11 +200,15 @@ mod tests {
     fn memberships_round_trip() {
         let membership = Membership::new(
             vec![[1, 2].into(), [2, 3].into()],
-            BTreeMap::from([(1, BasicNode::new("a:1")), (2, BasicNode::new("b:1")), (4, BasicNode::new("learner:1"))]),
-        );
-        let entry = Entry { log_id: LogId::default(), payload: EntryPayload::Membership(membership.clone()) };
+            BTreeMap::from(
+                [(1, "a:1"), (2, "b:1"), (3, "c:1"), (4, "learner:1")].map(|(id, at)| (id, BasicNode::new(at))),
+            ),
+        )
+        .unwrap();
+        let entry =
+            Entry { log_id: LogIdRecord::default().into(), payload: EntryPayload::Membership(membership.clone()) };
         assert_eq!(decode_entry(0, &encode_entry(&entry)).unwrap(), entry);
-        let stored = StoredMembership::new(Some(LogId::default()), membership);
+        let stored = StoredMembership::new(Some(LogIdRecord::default().into()), membership);
         let record: MembershipRecord = decode(&encode(&MembershipRecord::from(&stored))).unwrap();
         assert_eq!(StoredMembership::from(record), stored);
     }

@@ -29,6 +29,7 @@ mod options;
 mod raft;
 mod recover;
 mod snapshot;
+mod snapshot_transfer;
 mod state;
 mod transfer;
 mod types;

@@ -6,15 +6,15 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{AnyError, LogState, RaftLogReader};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, RaftLogReader};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::disk::Disk;
 use crate::error::DiskError;
 use crate::snapshot::Snapshots;
-use crate::types::{Entry, LogId, StorageError, StorageIOError, Types, Vote};
+use crate::types::{Entry, LogId, Types, Vote};
 use crate::writer::{Op, Writer};
 use crate::{format, limits};
 
@@ -41,12 +41,9 @@ impl Reader {
     async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Disk) -> Result<T, DiskError> + Send + 'static,
-    ) -> Result<T, StorageError> {
+    ) -> io::Result<T> {
         let disk = Arc::clone(&self.disk);
-        let result = spawn_blocking(move || disk.checked(read)).await;
-        result
-            .map_err(|e| StorageIOError::read_logs(AnyError::new(&e)))?
-            .map_err(|e| StorageIOError::read_logs(AnyError::new(&e)).into())
+        spawn_blocking(move || disk.checked(read)).await?.map_err(io::Error::other)
     }
 }
 
@@ -54,7 +51,7 @@ impl RaftLogReader<Types> for Reader {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         let start = match range.start_bound() {
             Bound::Included(&index) => index,
             Bound::Excluded(&index) => index.saturating_add(1),
@@ -71,7 +68,7 @@ impl RaftLogReader<Types> for Reader {
         }
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         match end.checked_sub(1) {
             Some(last) if start <= last => {
                 self.read(move |disk| disk.entries(start, last, limits::APPEND_BYTES_MAX)).await
@@ -79,25 +76,19 @@ impl RaftLogReader<Types> for Reader {
             _ => Ok(Vec::new()),
         }
     }
-}
 
-impl RaftLogReader<Types> for Log {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + Send>(
-        &mut self,
-        range: RB,
-    ) -> Result<Vec<Entry>, StorageError> {
-        self.reader.try_get_log_entries(range).await
-    }
-
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        self.reader.limited_get_log_entries(start, end).await
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        // Called once at startup. A former leader restarts as a follower and must win an election, whose first entry
+        // commits all earlier ones.
+        let vote = self.read(Disk::vote).await?;
+        Ok(vote.map(|vote| Vote { committed: false, ..vote }))
     }
 }
 
 impl RaftLogStorage<Types> for Log {
     type LogReader = Reader;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let bounds = self.reader.read(Disk::bounds).await?;
         Ok(LogState { last_purged_log_id: bounds.purged, last_log_id: bounds.last })
     }
@@ -106,52 +97,42 @@ impl RaftLogStorage<Types> for Log {
         self.reader.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        let written = self.writer.write(Op::Vote(*vote)).await;
-        written.map_err(|e| StorageIOError::write_vote(AnyError::new(&e)).into())
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.writer.write(Op::Vote(*vote)).await.map_err(io::Error::other)
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        // Called once at startup. A former leader restarts as a follower and must win an election, whose first entry
-        // commits all earlier ones.
-        let vote = self.reader.read(Disk::vote).await?;
-        Ok(vote.map(|vote| Vote { committed: false, ..vote }))
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.writer.committed(committed);
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         self.reader.read(Disk::committed).await
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
         let rows = entries.into_iter().map(|entry| (entry.log_id.index, format::encode_entry(&entry))).collect();
-        let done = move |result: Result<(), _>| callback.log_io_completed(result.map_err(io::Error::other));
-        self.writer.submit(Op::Append(rows), Box::new(done)).await;
+        // Entries must be readable on return. Waiting also blocks openraft while the disk hangs, which `election` needs.
+        self.writer.write(Op::Append(rows)).await.map_err(io::Error::other)?;
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        let written = self.writer.write(Op::Truncate(log_id.index)).await;
-        written.map_err(|e| StorageIOError::write_logs(AnyError::new(&e)).into())
+    async fn truncate_after(&mut self, kept: Option<LogId>) -> io::Result<()> {
+        self.writer.write(Op::Truncate(kept.map_or(0, |id| id.index + 1))).await.map_err(io::Error::other)
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         // openraft purges while a received snapshot is still being installed. Wait for the snapshot to be on disk, or a
         // crash would lose both it and the entries.
         let limit = Duration::from_secs(limits::SNAPSHOT_INSTALL_SECS_MAX);
         if timeout(limit, self.snapshots.wait_for(log_id)).await.is_err() {
-            let timed_out = io::Error::other("timed out waiting for a snapshot that covers the entries to purge");
-            return Err(StorageIOError::write_logs(AnyError::new(&timed_out)).into());
+            return Err(io::Error::other("timed out waiting for a snapshot that covers the entries to purge"));
         }
-        let written = self.writer.write(Op::Purge(log_id)).await;
-        written.map_err(|e| StorageIOError::write_logs(AnyError::new(&e)).into())
+        self.writer.write(Op::Purge(log_id)).await.map_err(io::Error::other)
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 
 use crate::machine::Machine;
@@ -57,7 +58,7 @@ impl<M: Machine> Raft<M> {
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         let metrics = self.openraft().metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let index = |id: u64| match &metrics.replication {
@@ -91,7 +92,7 @@ impl<M: Machine> Raft<M> {
     pub async fn finish_change(&self) -> Result<(), ChangeError> {
         let is_joint = {
             let metrics = self.openraft().metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             metrics.membership_config.membership().get_joint_config().len() > 1
         };
         if is_joint { self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await } else { Ok(()) }
@@ -132,11 +133,19 @@ impl<M: Machine> Raft<M> {
         let Err(error) = changed else { return Ok(()) };
         Err(match error {
             RaftError::Fatal(fatal) => ChangeError::Stopped(reason(&fatal)),
-            RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ChangeError::NotLeader,
+            RaftError::APIError(ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_)) => {
+                ChangeError::NotLeader
+            }
+            // Another change came between the two steps of this one.
+            RaftError::APIError(ClientWriteError::PreconditionFailed(_)) => ChangeError::Busy,
             RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => match error {
-                ChangeMembershipError::InProgress(_) => ChangeError::Busy,
+                ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_) => {
+                    ChangeError::Busy
+                }
                 ChangeMembershipError::EmptyMembership(_) => ChangeError::LastVoter,
                 ChangeMembershipError::LearnerNotFound(unknown) => ChangeError::Unknown(unknown.node_id),
+                // These concern kinds of membership and of change that Drover does not use.
+                other => ChangeError::Stopped(other.to_string()),
             },
         })
     }

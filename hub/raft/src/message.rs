@@ -5,22 +5,19 @@
 //! length of the head (u32)  head (version, CBOR)  rows of the log, or bytes of a snapshot
 //! ```
 
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest,
-    VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::format::{self, LogIdRecord, Malformed, MembershipRecord, VoteRecord};
 use crate::snapshot;
-use crate::types::{LogId, StoredMembership, Types, Vote};
+use crate::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote};
 
 /// A Raft RPC request.
 pub(crate) enum PeerRequest {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<u64>),
-    Snapshot(InstallSnapshotRequest<Types>),
+    Vote(VoteRequest<Types>),
+    Snapshot(SnapshotPart),
     /// Asks whether the receiver would vote for a replica whose log ends at `last`.
     PreVote {
         from: u64,
@@ -28,6 +25,16 @@ pub(crate) enum PeerRequest {
     },
     /// The leader with this vote asks the receiver to start an election.
     Transfer(Vote),
+}
+
+/// The bytes of a snapshot file from `offset`.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct SnapshotPart {
+    pub(crate) vote: Vote,
+    pub(crate) meta: SnapshotMeta,
+    pub(crate) offset: u64,
+    pub(crate) data: Vec<u8>,
+    pub(crate) done: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -127,7 +134,7 @@ impl PeerRequest {
                 let head = Head::Snapshot {
                     vote: part.vote.into(),
                     // There is no snapshot before the first entry.
-                    last: part.meta.last_log_id.unwrap_or_default().into(),
+                    last: part.meta.last_log_id.map(Into::into).unwrap_or_default(),
                     membership: (&part.meta.last_membership).into(),
                     offset: part.offset,
                     done: part.done,
@@ -162,7 +169,7 @@ impl PeerRequest {
             Head::Snapshot { vote, last, membership, offset, done } => {
                 let meta = snapshot::meta(last.into(), StoredMembership::from(membership));
                 let (vote, data) = (vote.into(), rest.to_vec());
-                Self::Snapshot(InstallSnapshotRequest { vote, meta, offset, data, done })
+                Self::Snapshot(SnapshotPart { vote, meta, offset, data, done })
             }
             Head::PreVote { from, last } => Self::PreVote { from, last: last.map(Into::into) },
             Head::Transfer { vote } => Self::Transfer(vote.into()),
@@ -192,27 +199,21 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
     format::decode(bytes)
 }
 
-impl From<AppendEntriesResponse<u64>> for Reply {
-    fn from(response: AppendEntriesResponse<u64>) -> Self {
-        match response {
-            AppendEntriesResponse::Success => Self::Appended,
-            AppendEntriesResponse::PartialSuccess(upto) => Self::AppendedUpTo(upto.map(Into::into)),
-            AppendEntriesResponse::Conflict => Self::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => Self::Outvoted(vote.into()),
+/// openraft accepts all entries of a request, or none.
+impl From<AppendResult<Types>> for Reply {
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::Appended,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::Outvoted(vote.into()),
         }
     }
 }
 
-impl From<VoteResponse<u64>> for Reply {
-    fn from(response: VoteResponse<u64>) -> Self {
+impl From<VoteResponse<Types>> for Reply {
+    fn from(response: VoteResponse<Types>) -> Self {
         let last = response.last_log_id.map(Into::into);
         Self::Voted { vote: response.vote.into(), last, is_granted: response.vote_granted }
-    }
-}
-
-impl From<InstallSnapshotResponse<u64>> for Reply {
-    fn from(response: InstallSnapshotResponse<u64>) -> Self {
-        Self::Received(response.vote.into())
     }
 }
 
@@ -243,13 +244,14 @@ mod tests {
         assert_eq!(request.sender(), 9);
         let PeerRequest::Append(found) = request else { panic!("wrong request type") };
         assert_eq!(format!("{found:?}"), format!("{append:?}"));
+        assert_eq!(found.entries, append.entries);
 
         let vote_request = VoteRequest::new(Vote::new(4, 2), None);
         let request = PeerRequest::decode(&PeerRequest::Vote(vote_request.clone()).encode()).unwrap();
         assert!(matches!(request, PeerRequest::Vote(found) if found == vote_request));
 
         let meta = snapshot::meta(id(8), StoredMembership::default());
-        let part = InstallSnapshotRequest { vote, meta, offset: 4, data: vec![5; 9], done: true };
+        let part = SnapshotPart { vote, meta, offset: 4, data: vec![5; 9], done: true };
         let request = PeerRequest::decode(&PeerRequest::Snapshot(part.clone()).encode()).unwrap();
         assert!(matches!(request, PeerRequest::Snapshot(found) if found == part));
     }
@@ -267,7 +269,7 @@ mod tests {
                 leader_commit: Some(id(5)),
             }),
             PeerRequest::Vote(VoteRequest::new(vote, Some(id(6)))),
-            PeerRequest::Snapshot(InstallSnapshotRequest { vote, meta, offset: 4, data: vec![5; 3], done: true }),
+            PeerRequest::Snapshot(SnapshotPart { vote, meta, offset: 4, data: vec![5; 3], done: true }),
         ];
         let replies = [
             Reply::Appended,

@@ -1,25 +1,22 @@
 //! Adapts openraft's RPCs to a byte transport that the caller provides.
 
 use std::future::Future;
+use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, iter};
 
-use openraft::error::{
-    InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, SnapshotMismatch, Unreachable,
-};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest,
-    VoteResponse,
-};
-use openraft::{AnyError, BasicNode, RaftNetwork, RaftNetworkFactory, SnapshotSegmentId};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::{BasicNode, ErrorSubject, ErrorVerb, RaftNetworkFactory, RaftNetworkV2, StorageError};
 use proto_model::limits;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::message::{PeerRequest, Reply};
 use crate::raft::REMOVED;
-use crate::types::Types;
+use crate::snapshot_transfer::{self, SnapshotFile, TransferError};
+use crate::types::{Snapshot, Types, Vote};
 
 /// The class of a message. Each needs its own connection, or heartbeats would queue behind large transfers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -96,8 +93,6 @@ impl<N: Network> RaftNetworkFactory<Types> for Links<N> {
     }
 }
 
-type Failed<E> = RPCError<u64, BasicNode, RaftError<u64, E>>;
-
 impl<N: Network> Link<N> {
     pub(crate) async fn call(&self, lane: Lane, rpc: PeerRequest) -> Result<Reply, SendError> {
         let response = self.network.call(self.target, &self.address, lane, rpc.encode()).await;
@@ -111,61 +106,77 @@ impl<N: Network> Link<N> {
         }
     }
 
-    async fn send<E: std::error::Error>(&self, lane: Lane, rpc: PeerRequest) -> Result<Reply, Failed<E>> {
-        self.call(lane, rpc).await.map_err(|error| Unreachable::new(&error).into())
-    }
-
-    /// The error for a reply of the wrong type.
-    fn unexpected_reply<E: std::error::Error>(&self, reply: &impl fmt::Debug) -> Failed<E> {
-        let error = AnyError::error(format!("replica {:016x} sent an unexpected reply: {reply:?}", self.target));
-        NetworkError::new(&error).into()
+    /// openraft does not limit the time of its messages.
+    pub(crate) async fn call_within(&self, limit: Duration, lane: Lane, rpc: PeerRequest) -> Result<Reply, SendError> {
+        let reply = timeout(limit, self.call(lane, rpc)).await;
+        reply.unwrap_or_else(|_| Err(SendError::Unreachable(format!("no reply within {limit:?}"))))
     }
 }
 
-impl<N: Network> RaftNetwork<Types> for Link<N> {
+/// The error for a reply that the request cannot use.
+pub(crate) fn unexpected(reply: &Reply) -> SendError {
+    SendError::Unreachable(format!("unexpected reply: {reply:?}"))
+}
+
+impl From<SendError> for RPCError<Types> {
+    fn from(error: SendError) -> Self {
+        Unreachable::new(&error).into()
+    }
+}
+
+impl<N: Network> RaftNetworkV2<Types> for Link<N> {
+    type SnapshotData = SnapshotFile;
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        match self.send(Lane::Log, PeerRequest::Append(request)).await? {
-            Reply::Appended => Ok(AppendEntriesResponse::Success),
-            Reply::AppendedUpTo(upto) => Ok(AppendEntriesResponse::PartialSuccess(upto.map(Into::into))),
-            Reply::Conflict => Ok(AppendEntriesResponse::Conflict),
-            Reply::Outvoted(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
-            other => Err(self.unexpected_reply(&other)),
+        option: RPCOption,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
+        let reply = self.call_within(option.hard_ttl(), Lane::Log, PeerRequest::Append(request)).await?;
+        match (reply, previous) {
+            (Reply::Appended, _) => Ok(Ok(last)),
+            (Reply::AppendedUpTo(upto), _) => Ok(Ok(upto.map(Into::into))),
+            (Reply::Conflict, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            (Reply::Outvoted(vote), _) => Ok(Err(AppendError::HigherVote(vote.into()))),
+            (other, _) => Err(unexpected(&other).into()),
         }
     }
 
-    async fn install_snapshot(
+    async fn full_snapshot(
         &mut self,
-        request: InstallSnapshotRequest<Types>,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Result<InstallSnapshotResponse<u64>, RPCError<u64, BasicNode, RaftError<u64, InstallSnapshotError>>> {
-        let segment = |offset| SnapshotSegmentId { id: request.meta.snapshot_id.clone(), offset };
-        let mismatch = SnapshotMismatch { expect: segment(0), got: segment(request.offset) };
-        match self.send(Lane::Snapshots, PeerRequest::Snapshot(request)).await? {
-            Reply::Received(vote) => Ok(InstallSnapshotResponse { vote: vote.into() }),
-            Reply::BeginAgain => Err(RemoteError::new(self.target, RaftError::APIError(mismatch.into())).into()),
-            other => Err(self.unexpected_reply(&other)),
-        }
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let sent = tokio::select! {
+            closed = cancel => return Err(closed.into()),
+            sent = snapshot_transfer::send(self, vote, snapshot.meta, snapshot.snapshot.file) => sent,
+        };
+        sent.map(SnapshotResponse::new).map_err(|error| match error {
+            TransferError::Read(error) => {
+                StorageError::from_io_error(ErrorSubject::Snapshot(None), ErrorVerb::Read, error).into()
+            }
+            TransferError::Send(error) => Unreachable::new(&error).into(),
+        })
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<u64>,
-        _: RPCOption,
-    ) -> Result<VoteResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        match self.send(Lane::Votes, PeerRequest::Vote(request)).await? {
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        match self.call_within(option.hard_ttl(), Lane::Votes, PeerRequest::Vote(request)).await? {
             Reply::Voted { vote, last, is_granted } => {
-                Ok(VoteResponse { vote: vote.into(), vote_granted: is_granted, last_log_id: last.map(Into::into) })
+                Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), is_granted))
             }
-            other => Err(self.unexpected_reply(&other)),
+            other => Err(unexpected(&other).into()),
         }
     }
 
     /// Retries often: a restarted replica serves nothing current until it hears from the leader.
-    fn backoff(&self) -> Backoff {
-        Backoff::new(iter::repeat(Duration::from_millis(limits::REPLICA_RETRY_MILLIS)))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(iter::repeat(Duration::from_millis(limits::REPLICA_RETRY_MILLIS))))
     }
 }

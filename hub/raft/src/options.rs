@@ -23,10 +23,9 @@ pub enum Timeouts {
 pub(crate) struct Timing {
     /// The interval between heartbeats.
     pub(crate) heartbeat: Duration,
-    /// The timeout of an append or a heartbeat. A later reply does not count towards the leader's majority.
+    /// The timeout of an append, a heartbeat or a vote. A later reply does not count towards the leader's majority.
     pub(crate) append: Duration,
-    /// For this long after a message from its leader, a follower neither campaigns nor votes. It is also the timeout of
-    /// a vote, which includes an fsync. No read relies on it.
+    /// For this long after a message from its leader, a follower neither campaigns nor votes. No read relies on it.
     pub(crate) lease: Duration,
     /// The timeout of a pre-vote. A leader that does not answer within it counts as dead.
     pub(crate) answer: Duration,
@@ -68,21 +67,18 @@ impl Default for Options {
 
 impl Options {
     pub(crate) fn config(&self) -> Config {
-        let Timing { append, lease, .. } = self.timeouts.timing();
+        let Timing { append, stall, .. } = self.timeouts.timing();
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         Config {
             cluster_name: "drover".to_owned(),
             // `election` sends the heartbeats, because openraft also uses their interval as the timeout of an append.
             enable_heartbeat: false,
             heartbeat_interval: millis(append),
-            // `election` starts the elections. That leaves the minimum as the timeout of a vote, and the maximum, which
-            // must be larger, as the lease.
+            // `election` starts the elections, and decides when a lease has expired. That leaves the minimum as the
+            // timeout of a vote, and the maximum as the time for which a leader without a majority accepts proposals.
             enable_elect: false,
-            election_timeout_min: millis(lease) - 1,
-            election_timeout_max: millis(lease),
-            // With openraft's default of 200 ms, a large snapshot would restart forever.
-            install_snapshot_timeout: limits::SNAPSHOT_INSTALL_SECS_MAX * 1000,
-            snapshot_max_chunk_size: limits::SNAPSHOT_PART_BYTES as u64,
+            election_timeout_min: millis(append) + 1,
+            election_timeout_max: millis(stall),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
             max_in_snapshot_log_to_keep: self.kept_entries,
             replication_lag_threshold: self.snapshot_entries + self.kept_entries,

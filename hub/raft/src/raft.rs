@@ -5,24 +5,26 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::error::{ClientWriteError, Fatal, InstallSnapshotError, RaftError};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{BasicNode, ServerState};
 use tokio::sync::{Mutex, Semaphore, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
 use crate::disk::{Disk, SNAPSHOTS};
-use crate::election::{Campaign, Voter};
+use crate::election::{Campaign, Voter, since_confirmed};
 use crate::error::{DiskError, OpenError, ProposeError};
 use crate::log::Log;
 use crate::machine::{Applied, Machine};
 use crate::majority::MajorityCheck;
-use crate::message::{PeerRequest, Reply};
+use crate::message::{PeerRequest, Reply, SnapshotPart};
 use crate::network::{Links, Network};
 use crate::options::Options;
 use crate::snapshot::Snapshots;
+use crate::snapshot_transfer::{Incoming, Progress};
 use crate::state::State;
-use crate::types::{Metrics, Payload, Types, Vote};
+use crate::types::{Fatal, Metrics, MetricsWatch, Payload, Snapshot, Types, Vote};
 use crate::writer::Writer;
 use crate::{limits, transfer};
 
@@ -55,17 +57,18 @@ pub struct Raft<M: Machine> {
 }
 
 struct Inner<M: Machine> {
-    voter: Voter,
+    voter: Voter<M>,
     majority: MajorityCheck,
     /// Set by [`Raft::hand_over`]. The election task holds the only receiver, and also ends when this is dropped.
     is_leaving: watch::Sender<bool>,
     /// Dropping this aborts the task, which would keep openraft running.
-    _heartbeats: JoinSet<Result<(), Fatal<u64>>>,
+    _heartbeats: JoinSet<Result<(), Fatal>>,
     applied: watch::Receiver<Applied<M>>,
     leader: watch::Receiver<Leader>,
     stopped: watch::Receiver<Option<Arc<str>>>,
     proposals: Semaphore,
     snapshots: Arc<Snapshots>,
+    incoming: Mutex<Incoming>,
     removed: watch::Receiver<BTreeSet<u64>>,
     /// Set to stop this replica.
     stop_reason: Arc<watch::Sender<Option<&'static str>>>,
@@ -107,7 +110,7 @@ impl<M: Machine> Raft<M> {
         let links = Links { network, stop_reason: Arc::clone(&stop_reason) };
         let log = Log::new(disk, writer, Arc::clone(&snapshots));
         let raft = openraft::Raft::new(id, config, links.clone(), log, state).await;
-        let raft = raft.map_err(|fatal| OpenError::Stopped { reason: reason(&fatal) })?;
+        let raft = raft.map_err(|error| OpenError::Stopped { reason: error.to_string() })?;
 
         let ((lost_leader, lost), (is_leaving, leaving)) = (watch::channel(None), watch::channel(false));
         let (is_stalled, stalled) = watch::channel(false);
@@ -124,6 +127,7 @@ impl<M: Machine> Raft<M> {
             stopped,
             proposals: Semaphore::new(limits::PROPOSALS_MAX),
             snapshots,
+            incoming: Mutex::default(),
             removed,
             stop_reason,
             closed: Mutex::new(Some(closed)),
@@ -150,12 +154,10 @@ impl<M: Machine> Raft<M> {
         let _permit = permit.map_err(|_| ProposeError::Stopped { reason: SHUT_DOWN.to_owned() })?;
         match self.openraft().client_write(Payload(entry)).await {
             Ok(written) => Ok(Proposed { index: written.log_id.index, response: written.data.0.unwrap_or_default() }),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
-                Err(ProposeError::NotLeader { leader: forward.leader_id })
-            }
-            Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
-                Err(ProposeError::Stopped { reason: error.to_string() })
-            }
+            Err(RaftError::APIError(
+                ClientWriteError::ForwardToLeader(forward) | ClientWriteError::LogEntryDiscarded(forward),
+            )) => Err(ProposeError::NotLeader { leader: forward.leader_id }),
+            Err(RaftError::APIError(error)) => Err(ProposeError::Stopped { reason: error.to_string() }),
             Err(RaftError::Fatal(fatal)) => Err(ProposeError::Stopped { reason: reason(&fatal) }),
         }
     }
@@ -168,26 +170,37 @@ impl<M: Machine> Raft<M> {
         Some(reply.unwrap_or_else(|fatal| Reply::Stopped(fatal.to_string())).encode())
     }
 
-    async fn dispatch(&self, request: PeerRequest) -> Result<Reply, Fatal<u64>> {
+    async fn dispatch(&self, request: PeerRequest) -> Result<Reply, Fatal> {
         let (raft, voter) = (self.openraft(), &self.inner.voter);
         match request {
             PeerRequest::Append(request) => match raft.append_entries(request).await {
                 Ok(response) => Ok(response.into()),
                 Err(RaftError::Fatal(fatal)) => Err(fatal),
             },
-            PeerRequest::Vote(request) => match raft.vote(request).await {
-                Ok(response) => Ok(response.into()),
-                Err(RaftError::Fatal(fatal)) => Err(fatal),
-            },
-            PeerRequest::Snapshot(request) => match raft.install_snapshot(request).await {
-                Ok(response) => Ok(response.into()),
-                Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(_))) => Ok(Reply::BeginAgain),
-                Err(RaftError::Fatal(fatal)) => Err(fatal),
-            },
+            PeerRequest::Vote(request) => voter.vote(request).await,
+            PeerRequest::Snapshot(part) => self.receive(part).await,
             PeerRequest::PreVote { last, .. } => voter.pre_vote(last).await,
             PeerRequest::Transfer(_) if *self.inner.is_leaving.borrow() => Ok(Reply::Refused),
             PeerRequest::Transfer(vote) => transfer::accept(voter, vote).await,
         }
+    }
+
+    /// Stores a part of the leader's snapshot, and installs the snapshot after the last one.
+    async fn receive(&self, part: SnapshotPart) -> Result<Reply, Fatal> {
+        let own_vote = self.inner.voter.state().await?.vote;
+        if own_vote > part.vote {
+            return Ok(Reply::Received(own_vote.into()));
+        }
+        let progress = self.inner.incoming.lock().await.add(&self.inner.snapshots, &part).await;
+        Ok(match progress {
+            Err(error) => Reply::Stopped(format!("cannot store the snapshot: {error}")),
+            Ok(Progress::Gap) => Reply::BeginAgain,
+            Ok(Progress::Incomplete) => Reply::Received(own_vote.into()),
+            Ok(Progress::Complete(snapshot)) => {
+                let snapshot = Snapshot { meta: part.meta, snapshot };
+                Reply::Received(self.openraft().install_full_snapshot(part.vote, snapshot).await?.vote.into())
+            }
+        })
     }
 
     /// Prepares a planned stop: this replica never campaigns again, and if it leads, it makes another voter the leader.
@@ -195,7 +208,7 @@ impl<M: Machine> Raft<M> {
     ///
     /// Proposals in flight are completed first. Later ones wait, and then fail with [`ProposeError::NotLeader`].
     pub async fn hand_over(&self) -> Option<u64> {
-        let leader = || self.openraft().metrics().borrow().current_leader;
+        let leader = || self.openraft().metrics().borrow_watched().current_leader;
         let was_leader = leader() == Some(self.id());
         let transfer = async {
             let all = u32::try_from(limits::PROPOSALS_MAX).unwrap_or(u32::MAX);
@@ -235,7 +248,7 @@ impl<M: Machine> Raft<M> {
         &self.inner.majority
     }
 
-    pub(crate) fn openraft(&self) -> &openraft::Raft<Types> {
+    pub(crate) fn openraft(&self) -> &openraft::Raft<Types, State<M>> {
         &self.inner.voter.raft
     }
 
@@ -272,7 +285,7 @@ impl<M: Machine> Raft<M> {
 
     async fn bootstrap_or_elect(&self, is_bootstrap: bool) -> Result<(), OpenError> {
         let raft = self.openraft();
-        let stopped = |fatal: &Fatal<u64>| OpenError::Stopped { reason: reason(fatal) };
+        let stopped = |fatal: &Fatal| OpenError::Stopped { reason: reason(fatal) };
         let bootstraps = is_bootstrap && !raft.is_initialized().await.map_err(|fatal| stopped(&fatal))?;
         if bootstraps {
             let me = BTreeMap::from([(self.id(), BasicNode::default())]);
@@ -285,7 +298,7 @@ impl<M: Machine> Raft<M> {
         }
         if !bootstraps {
             // A sole voter need not wait for the election timeout.
-            raft.trigger().elect().await.map_err(|fatal| stopped(&fatal))?;
+            raft.trigger().elect(false).await.map_err(|fatal| stopped(&fatal))?;
         }
         self.wait_for_leadership().await
     }
@@ -328,8 +341,8 @@ fn recover<M: Machine>(dir: &Path, initial: M) -> Result<Recovered<M>, OpenError
 }
 
 /// Campaigns until the replica is leaving, and then transfers its leadership.
-async fn run_elections<N: Network>(
-    voter: Voter,
+async fn run_elections<M: Machine, N: Network>(
+    voter: Voter<M>,
     links: Links<N>,
     lost_leader: watch::Sender<Option<Vote>>,
     mut is_leaving: watch::Receiver<bool>,
@@ -347,7 +360,7 @@ async fn run_elections<N: Network>(
 
 /// Derives the leader and stop-reason watches from openraft's metrics, until the replica stops.
 fn observe(
-    mut metrics: watch::Receiver<Metrics>,
+    mut metrics: MetricsWatch,
     mut stop_reason: watch::Receiver<Option<&'static str>>,
     mut lost_leader: watch::Receiver<Option<Vote>>,
     mut is_stalled: watch::Receiver<bool>,
@@ -388,9 +401,7 @@ fn observe(
 
 /// A leader without a majority for `quorum_timeout` stops acting as one, because the others may have replaced it.
 fn leader_of(metrics: &Metrics, lost_leader: Option<Vote>, quorum_timeout: Duration) -> Leader {
-    let is_alone = metrics.membership_config.membership().voter_ids().eq([metrics.id]);
-    let is_cut_off =
-        metrics.millis_since_quorum_ack.is_some_and(|ago| Duration::from_millis(ago) > quorum_timeout) && !is_alone;
+    let is_cut_off = since_confirmed(metrics).is_some_and(|ago| ago > quorum_timeout);
     match metrics.current_leader {
         Some(id) if id == metrics.id && is_cut_off => Leader::Unknown,
         // Once an entry of its own term is applied, so are all earlier ones.
@@ -406,7 +417,7 @@ fn leader_of(metrics: &Metrics, lost_leader: Option<Vote>, quorum_timeout: Durat
 }
 
 /// Describes a fatal openraft error for operators.
-pub(crate) fn reason(fatal: &Fatal<u64>) -> String {
+pub(crate) fn reason(fatal: &Fatal) -> String {
     match fatal {
         Fatal::Stopped => SHUT_DOWN.to_owned(),
         Fatal::Panicked => "a Raft task panicked".to_owned(),

@@ -6,15 +6,15 @@
 //!
 //! The body can be larger than the memory of the whole process, so it is only ever streamed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Take, Write};
 use std::path::{Path, PathBuf};
 
-use openraft::BasicNode;
 use parking_lot::Mutex;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
 use tokio::sync::watch;
 
 use crate::disk::sync_dir;
@@ -57,8 +57,13 @@ pub(crate) struct Snapshots {
 
 /// Builds openraft's metadata for a snapshot that ends at `last`.
 pub(crate) fn meta(last: LogId, membership: StoredMembership) -> SnapshotMeta {
-    let snapshot_id = format!("{:020}-{}-{:016x}", last.index, last.leader_id.term, last.leader_id.node_id);
-    SnapshotMeta { last_log_id: Some(last), last_membership: membership, snapshot_id }
+    SnapshotMeta { last_log_id: Some(last), last_membership: membership }
+}
+
+/// The name of a snapshot's file, without its suffix.
+fn file_stem(meta: &SnapshotMeta) -> String {
+    let LogIdRecord { term, node, index } = meta.last_log_id.map(Into::into).unwrap_or_default();
+    format!("{index:020}-{term}-{node:016x}")
 }
 
 impl Snapshots {
@@ -105,9 +110,9 @@ impl Snapshots {
         *self.closed.lock() = true;
     }
 
-    /// The temporary path for a snapshot received from the leader.
-    pub(crate) fn unfinished(&self, number: u64) -> PathBuf {
-        self.dir.join(format!("received-{number}.{UNFINISHED}"))
+    /// Creates the temporary file for a snapshot received from the leader.
+    pub(crate) fn unfinished(&self) -> io::Result<NamedTempFile> {
+        tempfile::Builder::new().prefix("received-").suffix(&format!(".{UNFINISHED}")).tempfile_in(&self.dir)
     }
 
     /// The newest snapshot and its file.
@@ -122,7 +127,7 @@ impl Snapshots {
         removed: BTreeSet<u64>,
         body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<(), DiskError> {
-        let path = self.dir.join(format!("{}.{UNFINISHED}", meta.snapshot_id));
+        let path = self.dir.join(format!("{}.{UNFINISHED}", file_stem(meta)));
         let closed = self.closed.lock();
         if *closed {
             return Err(DiskError::io(&path, io::Error::other("the replica was shut down")));
@@ -142,7 +147,7 @@ impl Snapshots {
         if newest.as_ref().is_some_and(|(current, _)| current.last_log_id >= meta.last_log_id) {
             return fs::remove_file(file).map_err(|source| DiskError::io(file, source));
         }
-        let path = self.dir.join(format!("{}.{SUFFIX}", meta.snapshot_id));
+        let path = self.dir.join(format!("{}.{SUFFIX}", file_stem(meta)));
         fs::rename(file, &path).map_err(|source| DiskError::io(file, source))?;
         sync_dir(&self.dir)?;
         let old = newest.replace((meta.clone(), path));
@@ -163,7 +168,7 @@ pub(crate) fn write_initial(dir: &Path, last: LogId, removed: BTreeSet<u64>, sta
         _ => {}
     }
     let id = last.leader_id.node_id;
-    let alone = Membership::new(vec![[id].into()], BTreeMap::from([(id, BasicNode::default())]));
+    let alone = Membership::new_with_defaults(vec![[id].into()], []);
     let (snapshots, _) = Snapshots::open(dir)?;
     let meta = meta(last, StoredMembership::new(Some(last), alone));
     snapshots.save(&meta, removed, |out| out.write_all(state))
@@ -268,7 +273,7 @@ mod tests {
         save(&snapshots, 9);
         save(&snapshots, 11);
         save(&snapshots, 10);
-        fs::write(snapshots.unfinished(1), b"half").unwrap();
+        snapshots.unfinished().unwrap().keep().unwrap();
         let (_, found) = Snapshots::open(dir.path()).unwrap();
         let (found, path) = found.unwrap();
         let body = io::read_to_string(found.body).unwrap().into_bytes();

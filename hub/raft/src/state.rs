@@ -3,20 +3,19 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use openraft::storage::RaftStateMachine;
-use openraft::{AnyError, EntryPayload, RaftSnapshotBuilder, Snapshot};
+use futures::{Stream, TryStreamExt as _};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, RaftSnapshotBuilder};
 use tokio::fs::File;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use crate::machine::{Applied, Machine, Stop};
 use crate::snapshot::{self, Snapshots};
-use crate::types::{
-    Entry, LogId, Membership, Payload, Response, SnapshotMeta, StorageError, StorageIOError, StoredMembership, Types,
-};
+use crate::snapshot_transfer::SnapshotFile;
+use crate::types::{Entry, LogId, Membership, Payload, Response, Snapshot, SnapshotMeta, StoredMembership, Types};
 
 /// The state machine, its last applied entry and its watchers.
 pub(crate) struct State<M> {
@@ -27,8 +26,6 @@ pub(crate) struct State<M> {
     removed: watch::Sender<BTreeSet<u64>>,
     applied: watch::Sender<Applied<M>>,
     snapshots: Arc<Snapshots>,
-    receiving: Option<PathBuf>,
-    received: u64,
 }
 
 /// Builds a snapshot from a clone, so that entries can be applied concurrently.
@@ -52,16 +49,8 @@ impl<M: Machine> State<M> {
         let meta = meta.unwrap_or_default();
         let (applied, watching) = watch::channel(published(&machine, meta.last_log_id));
         let (removed, removed_ids) = watch::channel(removed);
-        let state = Self {
-            machine,
-            last: meta.last_log_id,
-            membership: meta.last_membership,
-            removed,
-            applied,
-            snapshots,
-            receiving: None,
-            received: 0,
-        };
+        let state =
+            Self { machine, last: meta.last_log_id, membership: meta.last_membership, removed, applied, snapshots };
         (state, watching, removed_ids)
     }
 
@@ -109,26 +98,28 @@ pub(crate) fn apply_or_stop<M: Machine>(machine: &mut M, index: u64, bytes: &[u8
 }
 
 impl<M: Machine> RaftStateMachine<Types> for State<M> {
+    type SnapshotData = SnapshotFile;
     type SnapshotBuilder = Builder<M>;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.last, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + Send,
-        I::IntoIter: Send,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
         let mut responses = Vec::new();
-        for entry in entries {
-            let id = entry.log_id;
-            let response = self.apply_one(entry);
-            responses.push(response.map_err(|stop| StorageIOError::apply(id, AnyError::error(stop)))?);
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let response = self.apply_one(entry).map_err(io::Error::other)?;
+            responses.extend(responder.map(|responder| (responder, response)));
         }
         // Publish before responding, so that a proposer always sees its own entry.
         self.publish();
-        Ok(responses)
+        for (responder, response) in responses {
+            responder.send(response);
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<M> {
@@ -141,24 +132,13 @@ impl<M: Machine> RaftStateMachine<Types> for State<M> {
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<File>, StorageError> {
-        self.received += 1;
-        let path = self.snapshots.unfinished(self.received);
-        let file = File::options().create(true).truncate(true).read(true).write(true).open(&path).await;
-        self.receiving = Some(path);
-        file.map(Box::new).map_err(|e| snapshot_failed(&e))
-    }
-
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: Box<File>) -> Result<(), StorageError> {
-        file.sync_all().await.map_err(|e| snapshot_failed(&e))?;
-        let path = self
-            .receiving
-            .take()
-            .ok_or_else(|| snapshot_failed(&io::Error::other("no snapshot transfer was started")))?;
-        let read = path.clone();
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
+        snapshot.file.sync_all().await?;
+        let path = snapshot.received.ok_or_else(|| io::Error::other("the snapshot is not from a transfer"))?;
+        let read = path.to_path_buf();
         let contents = blocking(move || snapshot::read(&read)).await?;
         if contents.meta.last_log_id != meta.last_log_id {
-            return Err(snapshot_failed(&io::Error::other("the received snapshot differs from the announced one")));
+            return Err(io::Error::other("the received snapshot differs from the announced one"));
         }
         let mut body = contents.body;
         self.machine = blocking(move || M::restore(&mut body)).await?;
@@ -171,36 +151,32 @@ impl<M: Machine> RaftStateMachine<Types> for State<M> {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError> {
-        let Some((meta, path)) = self.snapshots.newest() else { return Ok(None) };
-        let file = File::open(&path).await.map_err(|e| snapshot_failed(&e))?;
-        Ok(Some(Snapshot { meta, snapshot: Box::new(file) }))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        open_newest(&self.snapshots).await
     }
 }
 
 impl<M: Machine> RaftSnapshotBuilder<Types> for Builder<M> {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
-        let last = self.last.ok_or_else(|| snapshot_failed(&io::Error::other("nothing is applied yet")))?;
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let last = self.last.ok_or_else(|| io::Error::other("nothing is applied yet"))?;
         let meta = snapshot::meta(last, self.membership.clone());
-        let (machine, snapshots) = (self.machine.clone(), Arc::clone(&self.snapshots));
-        let (built, removed) = (meta.clone(), self.removed.clone());
-        blocking(move || snapshots.save(&built, removed, |out| machine.snapshot(out))).await?;
-        let newest = self.snapshots.newest();
-        let (meta, path) = newest.ok_or_else(|| snapshot_failed(&io::Error::other("the new snapshot is missing")))?;
-        let file = File::open(&path).await.map_err(|e| snapshot_failed(&e))?;
-        Ok(Snapshot { meta, snapshot: Box::new(file) })
+        let (machine, snapshots, removed) = (self.machine.clone(), Arc::clone(&self.snapshots), self.removed.clone());
+        blocking(move || snapshots.save(&meta, removed, |out| machine.snapshot(out))).await?;
+        open_newest(&self.snapshots).await?.ok_or_else(|| io::Error::other("the new snapshot is missing"))
     }
 }
 
-async fn blocking<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, StorageError>
-where
-    T: Send + 'static,
-    E: std::error::Error + Send + 'static,
-{
-    let done = spawn_blocking(work).await.map_err(|e| snapshot_failed(&e))?;
-    done.map_err(|e| snapshot_failed(&e))
+async fn open_newest(snapshots: &Snapshots) -> io::Result<Option<Snapshot>> {
+    let Some((meta, path)) = snapshots.newest() else { return Ok(None) };
+    Ok(Some(Snapshot { meta, snapshot: SnapshotFile { file: File::open(&path).await?, received: None } }))
 }
 
-fn snapshot_failed(error: &(impl std::error::Error + 'static)) -> StorageError {
-    StorageIOError::write_snapshot(None, AnyError::new(error)).into()
+async fn blocking<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> io::Result<T>
+where
+    T: Send + 'static,
+    E: std::error::Error + Send + Sync + 'static,
+{
+    spawn_blocking(work).await?.map_err(io::Error::other)
 }

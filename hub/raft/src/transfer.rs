@@ -6,23 +6,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::error::Fatal;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::type_config::TypeConfigExt as _;
 use proto_model::limits;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::election::{Voter, VoterState};
+use crate::machine::Machine;
 use crate::message::{PeerRequest, Reply};
 use crate::network::{Lane, Links, Network};
-use crate::types::{Metrics, Vote};
+use crate::types::{Fatal, Metrics, Types, Vote};
 
 /// Makes another voter the leader, if this replica leads. The caller stops proposals first and limits the time.
-pub(crate) async fn hand_over<N: Network>(voter: &Voter, links: &Links<N>) -> Result<(), Fatal<u64>> {
+pub(crate) async fn hand_over<M: Machine, N: Network>(voter: &Voter<M>, links: &Links<N>) -> Result<(), Fatal> {
     let state = voter.state().await?;
     if !state.is_leader || state.membership.voter_ids().all(|id| id == voter.id) {
         return Ok(());
     }
     // A leader refuses to vote for one lease after its own election.
-    sleep_until(state.renewed + voter.timing.lease).await;
+    Types::sleep_until(state.renewed + voter.timing.lease).await;
     let (mut metrics, mut asked) = (voter.raft.metrics(), BTreeSet::new());
     let lag_limit = Instant::now() + voter.timing.answer;
     while Instant::now() < lag_limit {
@@ -31,7 +33,7 @@ pub(crate) async fn hand_over<N: Network>(voter: &Voter, links: &Links<N>) -> Re
         if offer(voter, links, &state, &candidates).await {
             // The successor needs this replica's vote, and perhaps its log for a majority.
             let is_replaced = |now: &Metrics| now.current_leader.is_some_and(|leader| leader != voter.id);
-            let _ = metrics.wait_for(is_replaced).await;
+            let _ = metrics.wait_until(is_replaced).await;
             break;
         }
         asked.extend(candidates);
@@ -51,7 +53,12 @@ fn up_to_date(metrics: &Metrics) -> BTreeSet<u64> {
 
 /// Offers leadership to one candidate after another, and returns whether one accepted. A pre-vote request serves as a
 /// probe, so that a dead or stalled follower delays nothing, and one of an older release is left out.
-async fn offer<N: Network>(voter: &Voter, links: &Links<N>, state: &VoterState, candidates: &BTreeSet<u64>) -> bool {
+async fn offer<M: Machine, N: Network>(
+    voter: &Voter<M>,
+    links: &Links<N>,
+    state: &VoterState,
+    candidates: &BTreeSet<u64>,
+) -> bool {
     let deadline = Instant::now() + voter.timing.answer;
     let mut probes = voter.ask(links, state, |id| candidates.contains(&id));
     while let Ok(Some(Ok((id, reply)))) = timeout_at(deadline, probes.join_next()).await {
@@ -66,10 +73,10 @@ async fn offer<N: Network>(voter: &Voter, links: &Links<N>, state: &VoterState, 
 }
 
 /// Accepts leadership from the leader with this vote. A delayed offer of an earlier leader is refused.
-pub(crate) async fn accept(voter: &Voter, from: Vote) -> Result<Reply, Fatal<u64>> {
+pub(crate) async fn accept<M: Machine>(voter: &Voter<M>, from: Vote) -> Result<Reply, Fatal> {
     if voter.state().await?.vote != from {
         return Ok(Reply::Refused);
     }
-    voter.raft.trigger().elect().await?;
+    voter.raft.trigger().elect(false).await?;
     Ok(Reply::Granted)
 }

@@ -1,5 +1,8 @@
 //! openraft's type configuration. Private: no other crate sees an openraft type.
 
+use std::fmt;
+
+use openraft::alias;
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
@@ -9,25 +12,37 @@ openraft::declare_raft_types!(
         R = Response,
         NodeId = u64,
         Node = openraft::BasicNode,
-        Entry = openraft::Entry<Types>,
-        SnapshotData = tokio::fs::File,
-        AsyncRuntime = openraft::TokioRuntime,
 );
 
 /// A proposed entry.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Payload(pub(crate) Vec<u8>);
 
+/// Shows only the size, because openraft logs entries.
+impl fmt::Display for Payload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
+
+impl fmt::Debug for Payload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
 /// The machine's response; `None` for Raft's own entries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Response(pub(crate) Option<Vec<u8>>);
 
-pub(crate) type Entry = openraft::Entry<Types>;
-pub(crate) type LogId = openraft::LogId<u64>;
-pub(crate) type Vote = openraft::Vote<u64>;
+pub(crate) type Entry = alias::EntryOf<Types>;
+pub(crate) type Fatal = openraft::errors::Fatal<Types>;
+pub(crate) type Instant = alias::InstantOf<Types>;
+pub(crate) type LogId = alias::LogIdOf<Types>;
+pub(crate) type Vote = alias::VoteOf<Types>;
 pub(crate) type Membership = openraft::Membership<u64, openraft::BasicNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<u64, openraft::BasicNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, openraft::BasicNode>;
-pub(crate) type Metrics = openraft::RaftMetrics<u64, openraft::BasicNode>;
-pub(crate) type StorageError = openraft::StorageError<u64>;
-pub(crate) type StorageIOError = openraft::StorageIOError<u64>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
+pub(crate) type Snapshot = alias::SnapshotOf<Types, crate::snapshot_transfer::SnapshotFile>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
+pub(crate) type Metrics = openraft::RaftMetrics<Types>;
+pub(crate) type MetricsWatch = alias::WatchReceiverOf<Types, Metrics>;

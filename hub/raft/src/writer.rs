@@ -60,17 +60,11 @@ impl Writer {
         Ok((Self { jobs, committed }, end))
     }
 
-    /// Queues a change; `done` is called from the writer's thread.
-    pub(crate) async fn submit(&self, op: Op, done: Done) {
-        if let Err(mpsc::error::SendError(job)) = self.jobs.send(Job { op, done }).await {
-            (job.done)(Err(Failure("the log writer has stopped".into())));
-        }
-    }
-
     /// Writes a change and waits until it is on disk.
     pub(crate) async fn write(&self, op: Op) -> Result<(), Failure> {
         let (tx, rx) = oneshot::channel();
-        self.submit(op, Box::new(move |result| drop(tx.send(result)))).await;
+        // If the thread has stopped, the job is dropped, which closes the channel.
+        drop(self.jobs.send(Job { op, done: Box::new(move |result| drop(tx.send(result))) }).await);
         rx.await.unwrap_or_else(|_| Err(Failure("the log writer has stopped".into())))
     }
 
@@ -129,10 +123,10 @@ fn write(disk: &Disk, jobs: &[Job], committed: Option<LogId>) -> Result<(), redb
                 Op::Vote(vote) => {
                     meta.insert(VOTE, format::encode(&VoteRecord::from(*vote)).as_slice())?;
                 }
-                Op::Truncate(from) => log.retain_in::<u64, _>(from.., |_, _| false)?,
+                Op::Truncate(from) => log.retain_in(from.., |_, _| false)?,
                 Op::Purge(upto) => {
                     meta.insert(PURGED, format::encode(&LogIdRecord::from(*upto)).as_slice())?;
-                    log.retain_in::<u64, _>(..=upto.index, |_, _| false)?;
+                    log.retain_in(..=upto.index, |_, _| false)?;
                 }
             }
         }
@@ -150,7 +144,7 @@ fn write(disk: &Disk, jobs: &[Job], committed: Option<LogId>) -> Result<(), redb
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use redb::StorageBackend;
+    use redb::{BackendError, StorageBackend};
 
     use super::*;
     use crate::disk::write_metadata;
@@ -165,29 +159,29 @@ mod tests {
     }
 
     impl StorageBackend for Memory {
-        fn len(&self) -> Result<u64, std::io::Error> {
+        fn len(&self) -> Result<u64, BackendError> {
             Ok(self.now.lock().len() as u64)
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), std::io::Error> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
             let start = usize::try_from(offset).unwrap();
             out.copy_from_slice(&self.now.lock()[start..start + out.len()]);
             Ok(())
         }
 
-        fn set_len(&self, len: u64) -> Result<(), std::io::Error> {
+        fn set_len(&self, len: u64) -> Result<(), BackendError> {
             self.now.lock().resize(usize::try_from(len).unwrap(), 0);
             Ok(())
         }
 
-        fn sync_data(&self) -> Result<(), std::io::Error> {
+        fn sync_data(&self) -> Result<(), BackendError> {
             *self.synced.lock() = self.now.lock().clone();
             Ok(())
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> Result<(), std::io::Error> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
             if self.full.load(Ordering::SeqCst) {
-                return Err(std::io::Error::from(std::io::ErrorKind::StorageFull));
+                return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
             }
             let start = usize::try_from(offset).unwrap();
             self.now.lock()[start..start + data.len()].copy_from_slice(data);

@@ -25,7 +25,7 @@ async fn child() {
     let Ok(dir) = std::env::var(DIR) else { return };
     let raft = open_with(Path::new(&dir), options()).await.unwrap();
     let start = list(&raft).len() as u64;
-    for n in start.. {
+    for n in start..u64::MAX {
         raft.propose(n.to_be_bytes().to_vec()).await.unwrap();
         let mut out = std::io::stdout().lock();
         writeln!(out, "answered {n}").unwrap();

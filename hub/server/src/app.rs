@@ -184,7 +184,7 @@ impl Running {
 
 /// Starts a replica in an initialized directory. It is serving when this returns.
 pub async fn start(args: Run) -> anyhow::Result<Running> {
-    start_with(args, Fetcher::default()).await
+    Box::pin(start_with(args, Fetcher::default())).await
 }
 
 /// Like [`start`], with a custom fetcher, for programs whose `main` is not that of `drover-hub`.

@@ -137,7 +137,10 @@ async fn a_token_admits_its_names_once_per_key() {
     let world = world().await;
     let token = world.token("one", "a*").await;
     assert_eq!(world.token("one", "a*").await, token, "a repeated request gives the same token");
-    let (key, other) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let (key, other) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    );
     let code = |joined: Result<_, tonic::Status>| joined.map(|_| ()).map_err(|error| error.code());
 
     let first = world.join(&token, "a", &key).await.unwrap();

@@ -21,7 +21,7 @@ pub fn open_or_create(path: &Path, cache_bytes: usize) -> Result<Database, Datab
     }
     let fresh = path.with_added_extension("new");
     let file = File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(&fresh)?;
-    let database = builder.create_with_backend(redb::backends::FileBackend::new(file)?)?;
+    let database = builder.create_with_backend(redb::backends::FileBackend::new(file))?;
     fs::rename(&fresh, path)?;
     proto_os::file::sync_parent(path)?;
     Ok(database)

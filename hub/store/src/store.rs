@@ -7,7 +7,7 @@ use std::{fmt, fs};
 
 use parking_lot::RwLock;
 use proto_model::{Digest, limits};
-use redb::{Database, DatabaseError, ReadableDatabase, TableDefinition};
+use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable as _, TableDefinition};
 
 use crate::error::{StoreError, catch_damage, is_damaged};
 use crate::key::SealingKey;
@@ -156,7 +156,7 @@ impl Store {
         self.shared.read(|database| {
             let table = database.begin_read()?.open_table(BODIES)?;
             let start = after.map_or(Bound::Unbounded, |digest| Bound::Excluded(&digest.0));
-            let page = table.range::<&[u8; 32]>((start, Bound::Unbounded))?.take(count);
+            let page = table.range((start, Bound::Unbounded))?.take(count);
             page.map(|item| Ok(Digest(*item?.0.value()))).collect()
         })
     }

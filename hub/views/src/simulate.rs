@@ -246,7 +246,7 @@ impl Simulation {
         let number = |name: &String| self.fleet.clusters().get(name).map(|known| known.number);
         let wanted = bundles.map(|(name, change)| {
             let goal = change.goal.iter().map(|(pair, all)| (*pair, all.iter().filter_map(number).collect()));
-            let policy = Some(change.policy).filter(|_| with_policy);
+            let policy = with_policy.then_some(change.policy);
             let (guard, site_dependencies) = (unlimited_guard(), change.site_dependencies);
             let is_absent =
                 |role: &StageRole| role.upstream().is_some_and(|from| !self.scenario.bundles.contains_key(from));

@@ -70,7 +70,7 @@ impl Proxy {
         });
         let entries: Vec<&str> = entries.collect();
         // The matcher only tells whether it would use its proxy, so any URL will do.
-        let matcher = Matcher::builder().all("http://proxy").no(entries.join(",")).build();
+        let matcher = Matcher::builder().all("http://proxy").no(entries.join(",")).build_lossy();
         entries.contains(&"*") || matcher.intercept(destination).is_none()
     }
 }

@@ -67,11 +67,11 @@ pub(super) fn read(text: &str, mode: Mode) -> Result<Parsed, Error> {
     loop {
         let (event, _) = reader.next()?;
         match event {
-            Event::StreamEnd => {
+            Event::StreamEnd { .. } => {
                 let repeated = reader.repeated.unwrap_or_default();
                 return Ok(Parsed { documents, repeated, is_ambiguous: reader.is_ambiguous });
             }
-            Event::DocumentStart(..) => {
+            Event::DocumentStart { .. } => {
                 reader.anchors.clear();
                 let (event, span) = reader.next()?;
                 let root = reader.node(event, span, 0)?.node;
@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
         match self.parser.next_event() {
             Some(Ok(found)) => Ok(found),
             Some(Err(error)) => Err(hints::syntax_error(self.text, error.marker().line(), &error.info())),
-            None => Ok((Event::StreamEnd, Span::default())),
+            None => Ok((Event::stream_end(), Span::default())),
         }
     }
 
@@ -97,25 +97,27 @@ impl<'a> Reader<'a> {
         self.budget.take(1, line)?;
         let anchor = event.anchor_id();
         let (data, levels, nodes) = match event {
-            Event::Scalar(text, _, _, Some(tag)) if self.mode == Mode::Lenient && !scalar::is_typed(&tag) => {
+            Event::Scalar { value: text, tag: Some(tag), .. }
+                if self.mode == Mode::Lenient && !scalar::is_typed(&tag) =>
+            {
                 (Data::Text(text.into_owned()), 0, 1)
             }
-            Event::SequenceStart(..) if self.mode == Mode::Lenient => self.list(depth)?,
-            Event::MappingStart(..) if self.mode == Mode::Lenient => self.map(depth)?,
-            Event::Scalar(text, style, _, tag) => {
-                let plain = style == ScalarStyle::Plain;
+            Event::SequenceStart { .. } if self.mode == Mode::Lenient => self.list(depth)?,
+            Event::MappingStart { .. } if self.mode == Mode::Lenient => self.map(depth)?,
+            Event::Scalar { value: text, style, tag, .. } => {
+                let plain = matches!(style, ScalarStyle::Plain { .. });
                 self.is_ambiguous |= plain && matches!(text.as_bytes(), [b'?', ..]);
                 (scalar::read(&text, plain, tag.as_deref(), line)?, 0, 1)
             }
-            Event::SequenceStart(_, _, tag) => {
+            Event::SequenceStart { tag, .. } => {
                 check_tag(tag.as_deref(), "seq", line)?;
                 self.list(depth)?
             }
-            Event::MappingStart(_, _, tag) => {
+            Event::MappingStart { tag, .. } => {
                 check_tag(tag.as_deref(), "map", line)?;
                 self.map(depth)?
             }
-            Event::Alias(id) => return self.alias(id, line, depth),
+            Event::Alias { anchor_id, .. } => return self.alias(anchor_id, line, depth),
             _ => return Err(Error::new(line, "invalid YAML: expected a value")),
         };
         let built = Built { node: Node { line, data }, depth: levels, nodes };
@@ -138,7 +140,7 @@ impl<'a> Reader<'a> {
         let (mut items, mut levels, mut nodes) = (Vec::new(), 1, 1);
         loop {
             let (event, span) = self.next()?;
-            if event == Event::SequenceEnd {
+            if matches!(event, Event::SequenceEnd { .. }) {
                 return Ok((Data::List(items), levels, nodes));
             }
             let item = self.node(event, span, depth + 1)?;
@@ -153,7 +155,7 @@ impl<'a> Reader<'a> {
         let (mut levels, mut nodes) = (1, 1);
         loop {
             let (event, span) = self.next()?;
-            if event == Event::MappingEnd {
+            if matches!(event, Event::MappingEnd { .. }) {
                 return Ok((Data::Map(entries.list), levels, nodes));
             }
             let line = line(span);
@@ -173,7 +175,7 @@ impl<'a> Reader<'a> {
 
     fn key(&mut self, event: Event<'a>, span: Span) -> Result<RawKey, Error> {
         // Some tools spell it out: yq writes `!!merge <<`.
-        if let Event::Scalar(text, ScalarStyle::Plain, _, tag) = &event
+        if let Event::Scalar { value: text, style: ScalarStyle::Plain { .. }, tag, .. } = &event
             && text == "<<"
             && tag.as_deref().is_none_or(|tag| tag.suffix_in_namespace(TYPES).as_deref() == Some("merge"))
         {
@@ -182,7 +184,9 @@ impl<'a> Reader<'a> {
                 Mode::Strict | Mode::Large | Mode::Lenient => RawKey::Merge,
             });
         }
-        if let (Mode::Lenient, Event::Scalar(written, ScalarStyle::Plain, _, None)) = (self.mode, &event) {
+        if self.mode == Mode::Lenient
+            && let Event::Scalar { value: written, style: ScalarStyle::Plain { .. }, tag: None, .. } = &event
+        {
             let rest = span.end.byte_offset().and_then(|end| self.text.as_bytes().get(end..));
             self.is_ambiguous |= matches!(rest, Some([b':', b',' | b']' | b'}', ..]));
             if let Some(text) = scalar::float_key(written) {

@@ -34,7 +34,6 @@ enum Message {
 }
 
 /// Runs the supervisor with the arguments after [`FLAG`], and returns Ansible's exit code.
-#[must_use]
 pub fn run(arguments: &[OsString]) -> ExitCode {
     let [dir, bundle, program, arguments @ ..] = arguments else { return ExitCode::FAILURE };
     let layout = Layout::new(Path::new(dir));

@@ -9,7 +9,7 @@ use hyper_timeout::TimeoutConnector;
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use jiff::Timestamp;
+use k8s_openapi::jiff::Timestamp;
 use kube::client::ConfigExt as _;
 use kube::{Client, Config, Error};
 use proto_dial::ProxyServer;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use http::Method;
+use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use spoke_core::port::{Failure, SYSTEM_NAMESPACE};
@@ -80,7 +81,7 @@ impl Lease {
     }
 
     async fn write(&self, inner: &Inner, found: Option<&Json>, holder: &str, secs: u32) -> Result<(), Error> {
-        let mut body = manifest(found, holder, secs, &jiff::Timestamp::now());
+        let mut body = manifest(found, holder, secs, &Timestamp::now());
         body["metadata"]["annotations"][PROCESS] = self.process().into();
         let (verb, method, path) = match found {
             Some(_) => ("update", Method::PUT, lease_path()),
@@ -145,7 +146,7 @@ fn subject(verb: &'static str) -> Subject {
 }
 
 /// The desired Lease. The resourceVersion from `found` makes the update conditional.
-fn manifest(found: Option<&Json>, holder: &str, secs: u32, now: &jiff::Timestamp) -> Json {
+fn manifest(found: Option<&Json>, holder: &str, secs: u32, now: &Timestamp) -> Json {
     let now = now.strftime("%Y-%m-%dT%H:%M:%S%.6fZ").to_string();
     let mut body = found.cloned().unwrap_or_else(|| {
         json!({
@@ -220,7 +221,7 @@ mod tests {
 
     #[test]
     fn manifest_sets_new_holder() {
-        let body = manifest(Some(&held("1")), "b", 15, &jiff::Timestamp::UNIX_EPOCH);
+        let body = manifest(Some(&held("1")), "b", 15, &Timestamp::UNIX_EPOCH);
         assert_eq!(body["spec"]["holderIdentity"], "b");
         assert_eq!(body["spec"]["renewTime"], "1970-01-01T00:00:00.000000Z");
         assert_eq!(body["metadata"]["resourceVersion"], "1");
@@ -228,7 +229,7 @@ mod tests {
 
     #[test]
     fn released_lease_has_no_holder() {
-        let body = manifest(Some(&held("1")), "a", 0, &jiff::Timestamp::UNIX_EPOCH);
+        let body = manifest(Some(&held("1")), "a", 0, &Timestamp::UNIX_EPOCH);
         assert_eq!(body["spec"], json!({"holderIdentity": "", "leaseDurationSeconds": 10}));
         assert!(Lease::default().may_take(&body, "b", Instant::now()));
     }

@@ -66,5 +66,5 @@ pub(crate) fn after(hub: &Hub, message: &str, moment: SystemTime) -> Result<Syst
 
 pub(crate) fn time_of(line: &Json) -> Result<SystemTime> {
     let time: jiff::Timestamp = line["timestamp"].as_str().context("a log line has no timestamp")?.parse()?;
-    Ok(time.into())
+    Ok(time.try_into()?)
 }

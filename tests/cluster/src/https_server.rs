@@ -20,7 +20,9 @@ pub fn serve(cluster: &Cluster, handler: impl Fn(&Json) -> (u16, Json) + Send + 
     World::install_provider();
     let chain = CertificateDer::pem_file_iter(cluster.dir().join("apiserver.crt"))?.collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_file(cluster.dir().join("apiserver.key"))?;
-    let tls = Arc::new(ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?);
+    let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()?;
+    let tls = Arc::new(builder.with_no_client_auth().with_single_cert(chain, key)?);
     let listener = TcpListener::bind("127.0.0.1:0").context("no free port")?;
     let (port, handler) = (listener.local_addr()?.port(), Arc::new(handler));
     std::thread::spawn(move || {

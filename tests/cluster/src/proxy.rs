@@ -97,7 +97,9 @@ impl Proxy {
         for certificate in CertificateDer::pem_slice_iter(&pem) {
             roots.add(certificate?)?;
         }
-        let tls = Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
+        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()?;
+        let tls = Arc::new(builder.with_root_certificates(roots).with_no_client_auth());
         let listener = TcpListener::bind("127.0.0.1:0").context("no free port")?;
         *server = json!({"server": format!("http://{}", listener.local_addr()?)});
         std::fs::write(kubeconfig, Json::to_string(&config)).context("write a kubeconfig")?;

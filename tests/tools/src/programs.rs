@@ -48,12 +48,11 @@ pub fn build() -> Result<()> {
     Ok(())
 }
 
-/// Test binaries are in its subfolder `deps`, and other programs in the folder itself.
+/// Test binaries are in its subfolder `build/PACKAGE/HASH/out`, and other programs in the folder itself.
 fn folder() -> Result<PathBuf> {
-    let mut folder = env::current_exe().context("cannot find this program's path")?;
-    folder.pop();
-    if folder.ends_with("deps") {
-        folder.pop();
-    }
-    Ok(folder)
+    let program = env::current_exe().context("cannot find this program's path")?;
+    let is_test = program.parent().is_some_and(|folder| folder.ends_with("out"));
+    let folder =
+        program.ancestors().nth(if is_test { 5 } else { 1 }).context("this program is not in a target folder")?;
+    Ok(folder.to_owned())
 }

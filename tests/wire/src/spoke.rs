@@ -60,7 +60,7 @@ impl Spoke {
     /// Creates a join token and enrolls with it.
     pub async fn join(hub: &Hub, cluster: &str) -> Result<Self> {
         let token = hub.token(cluster, 1, 0).await?;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let joined = hub.join(&token, cluster, &key).await?;
         Ok(Self::new(cluster, String::from_utf8(joined.certificates.to_vec())?, key))
     }

@@ -5,10 +5,7 @@ use std::path::Path;
 use pgp::composed::{ArmorOptions, Deserializable as _, DetachedSignature, SignedSecretKey, SignedSecretSubKey};
 use pgp::packet::SignatureType;
 use pgp::types::{KeyDetails as _, Password};
-use rsa::signature::{RandomizedSigner as _, SignatureEncoding as _};
-use ssh_key::private::RsaKeypair;
-use ssh_key::rand_core::OsRng;
-use ssh_key::{Algorithm, HashAlg, LineEnding, PrivateKey, SshSig};
+use ssh_key::{HashAlg, LineEnding, PrivateKey};
 use zeroize::Zeroizing;
 
 use crate::error::{FetchError, invalid_credentials};
@@ -44,10 +41,7 @@ impl SigningKey {
     pub(super) fn sign(&self, payload: &[u8]) -> Result<String, String> {
         match self {
             Self::Ssh(key) => {
-                let signature = match key.key_data().rsa() {
-                    Some(pair) => sign_with_rsa(key, pair, payload),
-                    None => key.sign(NAMESPACE, HashAlg::Sha512, payload),
-                };
+                let signature = key.sign(NAMESPACE, HashAlg::Sha512, payload);
                 let armored = signature.and_then(|signature| signature.to_pem(LineEnding::LF));
                 armored.map_err(|error| format!("cannot sign with the SSH key ({error}): use an Ed25519 key"))
             }
@@ -58,8 +52,13 @@ impl SigningKey {
                         Some(subkey) => Box::new(&subkey.key),
                         None => Box::new(&key.primary_key),
                     };
-                let signature =
-                    DetachedSignature::sign_binary_data(OsRng, &signer, password, signer.hash_alg(), payload);
+                let signature = DetachedSignature::sign_binary_data(
+                    &mut rand::rng(),
+                    &signer,
+                    password,
+                    signer.hash_alg(),
+                    payload,
+                );
                 signature.and_then(|signature| signature.to_armored_string(ArmorOptions::default())).map_err(|_| {
                     "cannot sign with the OpenPGP key: if it has a passphrase, put that in the file `passphrase` beside it"
                         .to_owned()
@@ -72,15 +71,4 @@ impl SigningKey {
 fn may_sign(subkey: &SignedSecretSubKey) -> bool {
     subkey.signatures.iter().any(|signature| signature.key_flags().sign())
         && subkey.signatures.iter().all(|signature| signature.typ() != Some(SignatureType::SubkeyRevocation))
-}
-
-/// ssh-key 0.6 cannot do this, because it passes the first prime twice when it converts the key.
-fn sign_with_rsa(key: &PrivateKey, pair: &RsaKeypair, payload: &[u8]) -> ssh_key::Result<SshSig> {
-    let (public, private) = (&pair.public, &pair.private);
-    let [n, e, d, p, q] = [&public.n, &public.e, &private.d, &private.p, &private.q].map(rsa::BigUint::try_from);
-    let signer = rsa::RsaPrivateKey::from_components(n?, e?, d?, vec![p?, q?])?;
-    let signer = rsa::pkcs1v15::SigningKey::<ssh_key::sha2::Sha512>::new(signer);
-    let signed = signer.try_sign_with_rng(&mut OsRng, &SshSig::signed_data(NAMESPACE, HashAlg::Sha512, payload)?)?;
-    let signature = ssh_key::Signature::new(Algorithm::Rsa { hash: Some(HashAlg::Sha512) }, signed.to_vec())?;
-    SshSig::new(key.public_key().key_data().clone(), NAMESPACE, HashAlg::Sha512, signature)
 }

@@ -131,7 +131,7 @@ fn check_key(
     if signed_at < secs(key_created) || signed_at > now + limits::CLOCK_SKEW_SECS as i64 {
         return Err(SignatureError::Invalid("it is dated before its key was created, or in the future".to_owned()));
     }
-    let lifetime = signature.signature_expiration_time().map_or(0, |lifetime| i64::from(lifetime.as_secs()));
+    let lifetime = signature.signature_expiration_time().and_then(|lifetime| lifetime.as_secs()).map_or(0, i64::from);
     if lifetime > 0 && signed_at + lifetime <= now {
         return Err(SignatureError::Expired(name()));
     }
@@ -154,7 +154,7 @@ fn newest_self_signature(key: &Key) -> Option<&Signature> {
 
 /// Whether a key created at `key_created` has expired.
 fn has_expired(self_signed: &Signature, key_created: i64, now: i64) -> bool {
-    let lifetime = self_signed.key_expiration_time().map_or(0, |lifetime| i64::from(lifetime.as_secs()));
+    let lifetime = self_signed.key_expiration_time().and_then(|lifetime| lifetime.as_secs()).map_or(0, i64::from);
     lifetime > 0 && key_created + lifetime <= now
 }
 

@@ -6,7 +6,6 @@ use std::process::Command;
 
 use hub_git::Signers;
 use pgp::composed::{ArmorOptions, KeyType, SecretKeyParamsBuilder, SubkeyParamsBuilder};
-use ssh_key::rand_core::OsRng;
 
 use super::*;
 use crate::common::fetch;
@@ -30,13 +29,13 @@ async fn sign_with_a_subkey() -> (Repo, tempfile::TempDir) {
     params.key_type(KeyType::Ed25519Legacy).can_certify(true).primary_user_id("Drover <drover@localhost>".into());
     // The default derivation of the passphrase's key takes seconds in a debug build.
     let pgp::types::S2kParams::Cfb { sym_alg, iv, .. } =
-        pgp::types::S2kParams::new_default(OsRng, pgp::types::KeyVersion::V4)
+        pgp::types::S2kParams::new_default(&mut rand::rng(), pgp::types::KeyVersion::V4)
     else {
         panic!("another default for v4 keys")
     };
-    let s2k = pgp::types::StringToKey::new_iterated(OsRng, pgp::crypto::hash::HashAlgorithm::Sha256, 96);
+    let s2k = pgp::types::StringToKey::new_iterated(&mut rand::rng(), pgp::crypto::hash::HashAlgorithm::Sha256, 96);
     subkey.s2k(Some(pgp::types::S2kParams::Cfb { sym_alg, s2k, iv }));
-    let key = params.subkey(subkey.build().unwrap()).build().unwrap().generate(OsRng).unwrap();
+    let key = params.subkey(subkey.build().unwrap()).build().unwrap().generate(&mut rand::rng()).unwrap();
     let public = key.to_public_key().to_armored_string(ArmorOptions::default()).unwrap();
     put(dir.path(), "git.asc", &key.to_armored_string(ArmorOptions::default()).unwrap());
     put(dir.path(), "public.asc", &public);

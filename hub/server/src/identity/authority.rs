@@ -306,7 +306,7 @@ mod tests {
         let (authority, key_pem) = Authority::create("ab12", now).unwrap();
         let loaded = Authority::load("ab12", authority.roots_pem().to_owned(), &key_pem).unwrap();
         assert_eq!(loaded.digest(), authority.digest());
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let request = request(&key);
         let pem = loaded.sign(&request, &Name::Cluster("edge-1".into()), now).unwrap();
         let chain = vec![CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()];
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_signing_requests() {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let request = CertificateParams::default().serialize_request(&key).unwrap();
         let mut der = request.der().to_vec();
         let last = der.len() - 1;

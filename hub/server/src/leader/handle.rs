@@ -179,7 +179,7 @@ impl ReportQueue {
             return PendingReports::new();
         }
         let drained = std::mem::take(&mut *self.pending.lock());
-        *paused_until = Some(now + pause_after(drained.len())).filter(|_| !drained.is_empty());
+        *paused_until = (!drained.is_empty()).then(|| now + pause_after(drained.len()));
         if !drained.is_empty() {
             self.capacity.notify_waiters();
         }

@@ -34,7 +34,7 @@ impl Replicas {
         // The runtime would wait for a hung task of its blocking pool when the process stops.
         std::thread::spawn(move || probe_disk(&DataDir::new(data_dir), &shared));
         let mut tracker = ProgressTracker::default();
-        for count in 0.. {
+        for count in 0..u64::MAX {
             let disk_wait_millis =
                 disk.wait.lock().as_mut().map_or(0, |wait| std::mem::replace(wait, *wait + INTERVAL_MILLIS));
             let sample = self.sample(disk_wait_millis, disk.is_directory_lost.load(Ordering::Relaxed));

@@ -206,7 +206,7 @@ impl World {
     /// Enrolls a fake spoke.
     pub async fn spoke(&self, cluster: &str) -> Spoke {
         let token = self.token(&format!("token-{cluster}"), cluster).await;
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let joined = self.join(&token, cluster, &key).await.unwrap();
         Spoke {
             cluster: cluster.into(),

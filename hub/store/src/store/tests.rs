@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use redb::{Builder, StorageBackend};
+use redb::{BackendError, Builder, StorageBackend};
 use tempfile::TempDir;
 
 use super::*;
@@ -182,19 +182,19 @@ impl Memory {
 }
 
 impl StorageBackend for Memory {
-    fn len(&self) -> std::io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.check(&self.dead)?;
         Ok(self.bytes.lock().unwrap().len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> std::io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.check(&self.dead)?;
         let start = usize::try_from(offset).unwrap();
         out.copy_from_slice(&self.bytes.lock().unwrap()[start..start + out.len()]);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> std::io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut bytes = self.bytes.lock().unwrap();
         let len = usize::try_from(len).unwrap();
         if len > bytes.len() {
@@ -204,11 +204,11 @@ impl StorageBackend for Memory {
         Ok(())
     }
 
-    fn sync_data(&self) -> std::io::Result<()> {
-        self.check(&self.dead)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.check(&self.dead)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> std::io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.check(&self.dead)?;
         let start = usize::try_from(offset).unwrap();
         self.bytes.lock().unwrap()[start..start + data.len()].copy_from_slice(data);

@@ -257,7 +257,7 @@ impl BundleEvents<'_> {
     fn finish(&mut self, record: &RolloutRecord, bundle: Option<&Bundle>, next: &mut ReportedRollout) {
         let outcome = match bundle.filter(|_| next.is_open) {
             Some(bundle) => current_outcome(self.scan.fleet, self.scan.replica, self.name, bundle),
-            None => Some(recorded_outcome(record)).filter(|_| record.moved > 0),
+            None => (record.moved > 0).then(|| recorded_outcome(record)),
         };
         match outcome {
             Some(Outcome::Failed(cause)) if record.is_rollback => {

@@ -219,7 +219,7 @@ impl Expression {
 
 /// Subtracts `amount` from a budget; `None` if too little is left.
 fn take(left: &AtomicUsize, amount: usize) -> Option<()> {
-    left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(amount)).ok().map(drop)
+    left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(amount)).ok().map(drop)
 }
 
 /// The number of bytes that `+` copies for a value; 0 for numbers.

@@ -89,7 +89,7 @@ impl ManagementCluster {
     pub async fn record_event(&self, object: &ClusterObject, status: &Status) -> Result<(), Failure> {
         let kind = GroupKind { group: GROUP.into(), kind: "Cluster".into() };
         let identity = Identity { kind, namespace: object.namespace.clone(), name: object.name.clone() };
-        let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
+        let now = u64::try_from(k8s_openapi::jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
         let event = KubeEvent {
             subject: EventSubject::Object { identity, version: object.version.into(), uid: object.uid.clone() },
             is_warning: status.state.is_warning(),

@@ -63,7 +63,8 @@ impl Client {
     /// Returns only with an error that a retry cannot fix.
     pub(super) async fn run(mut self) -> Result<()> {
         let mut addresses = Addresses::new(&self.shared.token.addresses, rand::random());
-        let (mut backoff, key, mut tls) = (Backoff::default(), KeyPair::generate()?, None);
+        let (mut backoff, key, mut tls) =
+            (Backoff::default(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, None);
         loop {
             let address = addresses.next();
             let end = match Box::pin(self.open(&address, &key, &mut tls)).await {

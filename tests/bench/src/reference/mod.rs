@@ -81,7 +81,7 @@ pub(crate) fn measure(shape: RunSize, delta_bytes: u64, record_bytes: u64) -> Re
 }
 
 fn make_certificates(dir: &Path) -> Result<()> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     let ca = params.self_signed(&key)?;
@@ -90,7 +90,7 @@ fn make_certificates(dir: &Path) -> Result<()> {
     for (name, usage) in
         [("server", ExtendedKeyUsagePurpose::ServerAuth), ("client", ExtendedKeyUsagePurpose::ClientAuth)]
     {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::new(vec!["reference".to_owned()])?;
         params.extended_key_usages = vec![usage];
         std::fs::write(dir.join(format!("{name}.pem")), params.signed_by(&key, &issuer)?.pem())?;

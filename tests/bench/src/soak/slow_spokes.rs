@@ -32,7 +32,8 @@ impl SlowSpokes {
         let (token, stalled) = (JoinToken::parse(token.trim())?, watch::Sender::new(false));
         let names: Vec<String> = (0..count).map(|number| format!("slow-{number:05}")).collect();
         for (number, name) in names.iter().enumerate() {
-            let (key, address) = (KeyPair::generate()?, hub.address(NUMBERS[number % NUMBERS.len()]));
+            let (key, address) =
+                (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, hub.address(NUMBERS[number % NUMBERS.len()]));
             let (token_id, secret) = (token.id.clone(), token.secret.clone());
             let request = JoinRequest { token_id, secret, cluster: name.clone(), csr: csr(&key)?.into() };
             let join = async || {

@@ -72,7 +72,7 @@ pub(super) async fn join(hub: &Hub, size: Size) -> Result<Vec<Spoke>> {
     let mut spokes = Vec::new();
     for name in (0..size.clusters).map(cluster_name) {
         pace.tick().await;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let joined = hub.join(&token, &name, &key).await?;
         spokes.push(Spoke::new(&name, String::from_utf8(joined.certificates.to_vec())?, key));
     }

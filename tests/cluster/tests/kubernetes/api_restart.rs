@@ -32,7 +32,7 @@ impl Server {
             return ProxyAction::DropRequest;
         }
         let count = |left: u32| (left > 0).then(|| left - u32::from(is_for_object));
-        let is_starting = self.denials_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count).is_ok();
+        let is_starting = self.denials_left.try_update(Ordering::SeqCst, Ordering::SeqCst, count).is_ok();
         if is_starting || (is_for_object && self.is_forbidden.load(Ordering::SeqCst)) {
             return denial();
         }

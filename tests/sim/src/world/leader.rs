@@ -246,7 +246,7 @@ impl World {
     /// Proposes a command for a stream, through the leader. The stream gets the result only if `waits` is set.
     pub(super) fn submit_command(&mut self, stream: u64, command: Command, waits: bool) {
         let replica = self.replica_of(stream);
-        let requester = Some(Requester { replica, boot: self.hub.boot(replica), stream }).filter(|_| waits);
+        let requester = waits.then(|| Requester { replica, boot: self.hub.boot(replica), stream });
         if let Some(lead) = self.hub.node_mut(replica).and_then(|node| node.leader_state.as_mut()) {
             lead.requesters.push(&command, requester);
             lead.queue.push(command);

@@ -51,7 +51,8 @@ impl Files {
             ),
             Some(dir) => Self::Kept(new_dir(dir)?),
         };
-        let key = rcgen::KeyPair::generate().context("cannot make a key for service account tokens")?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .context("cannot make a key for service account tokens")?;
         files.write("sa.key", &key.serialize_pem())?;
         files.write("sa.pub", &key.public_key_pem())?;
         files.write("audit-policy.yaml", AUDIT_POLICY)?;

@@ -234,7 +234,7 @@ async fn sessions_have_only_their_own_roles_and_cannot_be_prolonged() -> Result<
 
     // A repeated request returns the same credential, and its id cannot be used for another one.
     let create = |name: &str, role: wire::Role| {
-        let signing_request = String::from_utf8(csr(&rcgen::KeyPair::generate()?)?)?;
+        let signing_request = String::from_utf8(csr(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)?)?;
         let (request_id, name) = ("once".into(), name.into());
         anyhow::Ok(wire::CreateOperatorRequest {
             request_id,

@@ -131,7 +131,7 @@ async fn expired_certificate_can_only_be_renewed() -> Result<()> {
     // Only the enrolled key can renew it, and only within the grace period.
     let code = |response: Result<_, Status>| response.err().map(|status: Status| status.code());
     let renewed = hub.renew(&spoke.certificate, &spoke.key).await?;
-    let other = KeyPair::generate()?;
+    let other = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     assert_eq!(code(hub.renew(&spoke.certificate, &other).await.map(drop)), Some(Code::PermissionDenied));
     let stolen = hub.sign(&other, &name, ago(limits::CERTIFICATE_SECS + 60))?;
     assert_eq!(code(hub.renew(&stolen, &other).await.map(drop)), Some(Code::PermissionDenied));
@@ -202,7 +202,7 @@ async fn in_stream_renewal_requires_the_enrolled_key() -> Result<()> {
     let before = spoke.hello.session_token.clone();
     spoke.sync_until(&mut second, |spoke| spoke.hello.session_token != before).await?;
 
-    second.send(&ToHub::Renew(csr(&KeyPair::generate()?)?)).await;
+    second.send(&ToHub::Renew(csr(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)?)).await;
     assert_eq!(second.wait_error().await?.code(), Code::InvalidArgument);
     Ok(())
 }

@@ -19,7 +19,7 @@ fn code(response: Result<JoinResponse, Status>) -> Option<Code> {
 async fn wrong_secret_and_unknown_token_get_the_same_error() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("a", 1, 0).await?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut wrong = token.clone();
     wrong.secret = "guessed".into();
     let mut unknown = token.clone();
@@ -38,10 +38,10 @@ async fn wrong_secret_and_unknown_token_get_the_same_error() -> Result<()> {
 async fn token_admits_only_matching_names() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("store-*", 9, 0).await?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     assert_eq!(code(hub.join(&token, "office-1", &key).await), Some(Code::FailedPrecondition));
     assert_eq!(code(hub.join(&token, "store-1", &key).await), None);
-    let other = KeyPair::generate()?;
+    let other = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let taken = hub.join(&token, "store-1", &other).await;
     assert_eq!(code(taken), Some(Code::FailedPrecondition), "the name is enrolled with another key");
     Ok(())
@@ -52,7 +52,10 @@ async fn token_admits_only_matching_names() -> Result<()> {
 async fn repeated_join_does_not_consume_a_token_use() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("*", 1, 0).await?;
-    let (key, other) = (KeyPair::generate()?, KeyPair::generate()?);
+    let (key, other) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+    );
     let first = hub.join(&token, "a", &key).await?;
     assert_eq!(code(hub.join(&token, "b", &other).await), Some(Code::FailedPrecondition));
     let again = hub.join(&token, "a", &key).await?;
@@ -69,7 +72,8 @@ async fn rejects_expired_token() -> Result<()> {
     let mut number = 0;
     poll_until("the token has expired", async || {
         number += 1;
-        let response = hub.join(&token, &format!("late-{number}"), &KeyPair::generate()?).await;
+        let response =
+            hub.join(&token, &format!("late-{number}"), &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?).await;
         match code(response) {
             None => Ok(false),
             Some(Code::FailedPrecondition | Code::PermissionDenied) => Ok(true),
@@ -116,7 +120,7 @@ async fn spoke_does_not_send_its_token_to_the_wrong_hub() -> Result<()> {
 async fn retried_join_creates_one_cluster() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("a", 1, 0).await?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     for _ in 0..3 {
         hub.join(&token, "a", &key).await?;
     }
@@ -132,13 +136,14 @@ async fn retried_join_creates_one_cluster() -> Result<()> {
 async fn revoked_token_admits_no_further_cluster() -> Result<()> {
     let mut hub = Hub::start()?;
     let (leaked, other) = (hub.token("store-*", 9, 0).await?, hub.token("store-*", 1, 0).await?);
-    hub.join(&leaked, "store-1", &KeyPair::generate()?).await?;
+    hub.join(&leaked, "store-1", &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?).await?;
     let result = hub.fleet.drover(&["cluster", "revoke-token", &leaked.encode()])?;
     ensure!(result.contains("joined with it and stay: store-1"), "{result}");
     hub.restart()?;
-    let refusal = hub.join(&leaked, "store-2", &KeyPair::generate()?).await.unwrap_err();
+    let refusal =
+        hub.join(&leaked, "store-2", &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?).await.unwrap_err();
     ensure!(refusal.message().contains("was revoked; create a new one with `drover cluster join-token`"), "{refusal}");
-    hub.join(&other, "store-2", &KeyPair::generate()?).await?;
+    hub.join(&other, "store-2", &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?).await?;
     ensure!(hub.fleet.drover(&["get", "tokens"])?.contains("revoked"));
     ensure!(hub.fleet.drover(&["get", "audit"])?.contains(&format!("revoked join token {}", leaked.id)));
     let unknown = format!("{:#}", hub.fleet.drover(&["cluster", "revoke-token", "0123"]).unwrap_err());

@@ -100,7 +100,7 @@ async fn lagging_replica_reports_new_token_as_unavailable() -> Result<()> {
         .context("the token lacks the lagging replica's address")?;
     let context = serde_json::from_slice(&std::fs::read(hub.fleet.context())?)?;
     let mut client = EnrollClient::new(channel(&context, address, None)?);
-    let csr = csr(&KeyPair::generate()?)?.into();
+    let csr = csr(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)?.into();
     let response =
         client.join(JoinRequest { token_id: token.id, secret: token.secret, cluster: "a".into(), csr }).await;
     let error = response.err().context("the lagging replica accepted a token that it cannot know")?;

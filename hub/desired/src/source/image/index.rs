@@ -30,18 +30,18 @@ pub fn read(bytes: &[u8], charts: &BTreeSet<String>) -> Option<Index> {
     while let Some(event) = parser.next_event() {
         let (event, _) = event.ok().filter(|_| open.len() <= limits::DOCUMENT_DEPTH_MAX)?;
         let value = match event {
-            Event::MappingStart(..) => {
+            Event::MappingStart { .. } => {
                 open.push(Open::Key);
                 continue;
             }
-            Event::SequenceStart(..) => {
+            Event::SequenceStart { .. } => {
                 open.push(Open::List);
                 continue;
             }
-            Event::MappingEnd | Event::SequenceEnd => open.pop().map(|_| String::new())?,
-            Event::Scalar(text, ..) => text.to_string(),
-            Event::Alias(_) => String::new(),
-            Event::StreamEnd => break,
+            Event::MappingEnd { .. } | Event::SequenceEnd { .. } => open.pop().map(|_| String::new())?,
+            Event::Scalar { value, .. } => value.to_string(),
+            Event::Alias { .. } => String::new(),
+            Event::StreamEnd { .. } => break,
             _ => continue,
         };
         match &open[..] {

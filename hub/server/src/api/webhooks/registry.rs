@@ -72,10 +72,10 @@ fn read(body: &[u8]) -> Result<Pushed, &'static str> {
             .filter_map(|one| text(&one["target"]["repository"]))
             .collect()
     } else if let Some(name) = text(&payload["event_data"]["repository"]["repo_full_name"]) {
-        Some(name).filter(|_| payload["type"] == "PUSH_ARTIFACT").into_iter().collect()
+        (payload["type"] == "PUSH_ARTIFACT").then_some(name).into_iter().collect()
     } else if let Some(name) = text(&payload["target"]["repository"]) {
         // Azure Container Registry.
-        Some(name).filter(|_| payload["action"] == "push").into_iter().collect()
+        (payload["action"] == "push").then_some(name).into_iter().collect()
     } else {
         let package = ["package", "registry_package"].into_iter().find_map(|key| {
             Some(format!("{}/{}", payload[key]["owner"]["login"].as_str()?, payload[key]["name"].as_str()?))

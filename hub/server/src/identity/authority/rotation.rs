@@ -186,7 +186,10 @@ mod tests {
     #[test]
     fn renewal_on_a_stream_keeps_the_ca_that_the_spoke_knows() {
         let [old, during, after] = rotate(first());
-        let pem = rcgen::CertificateParams::default().serialize_request(&KeyPair::generate().unwrap()).unwrap().pem();
+        let pem = rcgen::CertificateParams::default()
+            .serialize_request(&KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem();
         let (request, name) = (Request::parse(pem.unwrap().as_bytes()).unwrap(), Name::Cluster("a".into()));
         let renewed = during.sign_as(0, &request, &name, SystemTime::now()).unwrap().unwrap();
         assert!(old.read(renewed.as_bytes()).is_ok());

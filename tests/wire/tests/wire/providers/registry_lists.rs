@@ -80,7 +80,7 @@ async fn list_of_tags_is_complete_or_an_error() -> Result<()> {
 #[ignore = "slow end-to-end test"]
 async fn signature_on_the_second_page_of_referrers_counts() -> Result<()> {
     const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
-    let (key, image) = (KeyPair::generate()?, ImageDigest::of(b"image"));
+    let (key, image) = (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, ImageDigest::of(b"image"));
     let subject = json!({"digest": {"sha256": image.to_string().replace("sha256:", "")}});
     let statement = json!({"predicateType": "https://sigstore.dev/cosign/sign/v1", "subject": [subject]}).to_string();
     let signature =
