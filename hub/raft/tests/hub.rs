@@ -20,6 +20,8 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// An address at which no replica answers.
 pub(crate) const NOWHERE: &str = "nowhere";
 
+type Init = fn(&std::path::Path) -> Result<u64, hub_raft::InitError>;
+
 /// An in-process network between replicas.
 #[derive(Clone, Default)]
 struct TestNetwork(Arc<Mutex<NetworkState>>);
@@ -93,9 +95,14 @@ pub(crate) struct Hub {
 impl Hub {
     /// Starts a hub with `count` voters.
     pub(crate) async fn of(count: usize, options: Options) -> Self {
+        Self::founded_by(hub_raft::bootstrap, count, options).await
+    }
+
+    /// Like [`Hub::of`], with `init` creating the directory of the first voter.
+    pub(crate) async fn founded_by(init: Init, count: usize, options: Options) -> Self {
         let keep = tempfile::tempdir().unwrap();
         let mut hub = Self { network: TestNetwork::default(), dirs: BTreeMap::new(), options, _keep: keep };
-        let founder = hub.make(hub_raft::bootstrap);
+        let founder = hub.make(init);
         hub.start(founder).await;
         for _ in 1..count {
             let id = hub.add_learner().await;
@@ -111,7 +118,7 @@ impl Hub {
         id
     }
 
-    fn make(&mut self, init: fn(&std::path::Path) -> Result<u64, hub_raft::InitError>) -> u64 {
+    fn make(&mut self, init: Init) -> u64 {
         let dir = self._keep.path().join(self.dirs.len().to_string());
         let id = init(&dir).unwrap();
         self.dirs.insert(id, dir);

@@ -67,6 +67,18 @@ async fn a_lagging_replica_installs_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_of_several_parts_arrives_whole() {
+    // Two and a half parts of eight-byte numbers.
+    const COUNT: u64 = hub_raft::limits::SNAPSHOT_PART_BYTES as u64 * 5 / 16;
+    let restore = |dir: &std::path::Path| {
+        let state = common::List(Vec::from_iter(1..=COUNT).into());
+        hub_raft::bootstrap_from(dir, &state.encode(), (1, COUNT), [].into())
+    };
+    let hub = Hub::founded_by(restore, 2, Options::default()).await;
+    assert!(hub.agreed().await.into_iter().eq(1..=COUNT));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_replica_stops() {
     let hub = Hub::of(3, Options::default()).await;
     hub.propose(1).await;

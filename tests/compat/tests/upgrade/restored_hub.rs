@@ -1,10 +1,11 @@
-//! A hub that 0.2.0 left without backups and voters after a restore.
+//! Hubs that an earlier release restored from a backup.
 
 use anyhow::{Context as _, Result, ensure};
 use tests_compat::baseline;
 use tests_tools::fleet::{self, Fleet};
 use tests_wire::drill::Drill;
 
+/// 0.2.0 left it without backups and voters.
 #[test]
 #[ignore = "needs builds of earlier releases"]
 fn upgrade_repairs_it() -> Result<()> {
@@ -26,5 +27,31 @@ fn upgrade_repairs_it() -> Result<()> {
     drill.wait_for_three_voters()?;
     drill.back_up("third")?;
     drill.hub.kill(drill.hub.leader()?);
+    drill.deploy()
+}
+
+/// A restored log starts after a snapshot, so that is what a new replica gets first.
+#[test]
+#[ignore = "needs builds of earlier releases"]
+fn snapshots_pass_between_releases_in_both_directions() -> Result<()> {
+    let (old, new) = (baseline::programs(baseline::LEVEL_11)?, fleet::programs_dir()?);
+    let mut drill = Drill::start(Fleet::with_programs(&old)?)?;
+    drill.back_up("first")?;
+    drill.lose_everything_and_restore("first")?;
+    drill.deploy()?;
+
+    drill.hub.fleet.use_programs(&new);
+    drill.hub.join(2)?;
+    drill.hub.join(3)?;
+    drill.wait_for_three_voters()?;
+
+    drill.hub.fleet.use_programs(&old);
+    drill.hub.stop(1)?;
+    drill.hub.leader()?;
+    drill.hub.start_replica(1)?;
+    ensure!(drill.hub.leader()? != 1, "the old replica leads again");
+    drill.hub.join(4)?;
+    drill.hub.wait_for("four replicas", |all| all.len() == 4)?;
+    drill.hub.wait_converged()?;
     drill.deploy()
 }
