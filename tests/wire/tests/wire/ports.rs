@@ -267,6 +267,10 @@ async fn send_bad_messages(programs: &Programs) -> Result<()> {
     let message = Bytes::from(JoinRequest { secret: "a".repeat(16 * 1024), ..Default::default() }.encode_to_vec());
     let messages = tokio_stream::iter(std::iter::repeat_n(message, INPUT_BYTES / (16 * 1024)));
     let status = raw::open(anonymous.channel.clone(), JOIN, messages).await.err().context("no refusal")?;
+    ensure!(status.message().contains("More than one request message"), "{status}");
+    // The message is within the limit, but an anonymous connection may send less.
+    let refused = anonymous.first("drover.access.v1.AccessService/CreateSession", vec![0xff; limit]).await;
+    let status = refused.err().context("no refusal")?;
     ensure!(status.message().contains("until it has presented valid credentials"), "{status}");
     // Each body is within the limit, but they share one connection.
     let web = Endpoint::from_shared(hub.fleet.endpoint("web")?)?.connect().await?;
