@@ -33,7 +33,7 @@ fn upgrade_repairs_it() -> Result<()> {
 /// A restored log starts after a snapshot, so that is what a new replica gets first.
 #[test]
 #[ignore = "needs builds of earlier releases"]
-fn snapshots_pass_between_releases_in_both_directions() -> Result<()> {
+fn snapshots_and_directories_pass_between_releases_in_both_directions() -> Result<()> {
     let (old, new) = (baseline::programs(baseline::LEVEL_11)?, fleet::programs_dir()?);
     let mut drill = Drill::start(Fleet::with_programs(&old)?)?;
     drill.back_up("first")?;
@@ -53,5 +53,13 @@ fn snapshots_pass_between_releases_in_both_directions() -> Result<()> {
     drill.hub.join(4)?;
     drill.hub.wait_for("four replicas", |all| all.len() == 4)?;
     drill.hub.wait_converged()?;
+    drill.deploy()?;
+
+    // Until the level is raised, the old release must open the files that the new one created.
+    for replica in [2, 3] {
+        drill.hub.stop(replica)?;
+        drill.hub.start_replica(replica)?;
+        drill.hub.wait_converged()?;
+    }
     drill.deploy()
 }
