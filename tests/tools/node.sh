@@ -65,7 +65,9 @@ await() {
 credentials() {
   local key=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30) name user group token
   cd "$D/pki"
-  openssl req -x509 "${key[@]}" -subj /CN=test-node -keyout ca.key -out ca.crt 2>/dev/null
+  # Python refuses a CA without a key usage.
+  openssl req -x509 "${key[@]}" -subj /CN=test-node -addext keyUsage=critical,keyCertSign \
+    -keyout ca.key -out ca.crt 2>/dev/null
   issue() {
     openssl req -x509 "${key[@]}" -CA ca.crt -CAkey ca.key -subj "$2" -addext basicConstraints=CA:FALSE \
       -addext "$3" -keyout "$1.key" -out "$1.crt" 2>/dev/null
