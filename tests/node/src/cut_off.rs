@@ -52,14 +52,20 @@ fn push_images(cluster: &Cluster) -> Result<()> {
     let mut ldd = Command::new("ldd");
     ldd.arg(&program);
     let libraries = fleet::run(ldd)?;
-    let libraries: Vec<&str> = libraries.split_whitespace().filter(|word| word.starts_with('/')).collect();
     let (spoke, resolver) = ("usr/local/bin/drover-spoke", "etc/nsswitch.conf");
-    ["usr/local/bin", "etc"].iter().try_for_each(|folder| fs::create_dir_all(dir.join(folder)))?;
+    ["usr/local/bin", "etc", "lib"].iter().try_for_each(|folder| fs::create_dir_all(dir.join(folder)))?;
+    let mut files = vec![spoke, "lib"];
+    for line in libraries.lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            // The image has no ld.so.cache, so a compiler's own libraries must move to a default folder.
+            [name, "=>", path, ..] => std::os::unix::fs::symlink(path, dir.join("lib").join(name))?,
+            [loader, ..] if loader.starts_with('/') => files.push(loader),
+            _ => {}
+        }
+    }
     std::os::unix::fs::symlink(&program, dir.join(spoke))?;
     fs::write(dir.join(resolver), "hosts: files\n")?;
-    for (base, tag, files) in
-        [("busybox:1", "good", [libraries, vec![spoke]].concat()), ("edge-spoke:good", "no-dns", vec![resolver])]
-    {
+    for (base, tag, files) in [("busybox:1", "good", files), ("edge-spoke:good", "no-dns", vec![resolver])] {
         let mut tar = Command::new("tar");
         tar.current_dir(dir).args(["--create", "--dereference", "--mode=a+rX", "--file=layer.tar"]).args(files);
         fleet::run(tar)?;
