@@ -13,5 +13,6 @@ spec:
       containers:
       - name: test
         image: registry.example.com/busybox:1
-        command: [sh, -c, "sleep 8; wget -O - http://proxy/readyz"]
+        # It keeps asking, because on a busy machine the stand-in for a network plugin enforces a policy late.
+        command: [sh, -ec, "for attempt in 1 2 3 4 5; do sleep 6; wget -O - http://proxy/readyz; done"]
 {{- end }}
