@@ -81,7 +81,7 @@ pub use rollback_extent::{catching_up, unrestored_count};
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, rollout_within, rollouts};
 pub use rollout_state::{RolloutState, final_state_name, state_name};
-pub use rollout_stop::{metric_state, rollback_cause, undone_by};
+pub use rollout_stop::{metric_state, retry_obstacle, rollback_cause, undone_by};
 pub use rollout_summary::{RolloutSummary, rollout_summaries, rollout_summaries_where};
 pub use stages::{CandidateView, StageView, stage, stages};
 pub use summary::{BundleQuery, BundleSummary, bundles};

@@ -99,6 +99,9 @@ pub struct Rollout {
     /// Whether `message` describes an error in Git.
     #[serde(skip)]
     pub blocked_by_defect: bool,
+    /// Whether it is aborted, and the hub would refuse a retry.
+    #[serde(skip)]
+    pub cannot_retry: bool,
     /// Up to 20 clusters that are offline, suspended or not joined, if the current wave waits only for such clusters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_clusters: Vec<String>,
@@ -509,6 +512,7 @@ impl From<status::RolloutDetails> for Rollout {
             not_rolled_back_more: rollout.not_rolled_back_omitted.into(),
             goal: rollout.goal.to_vec(),
             blocked_by_defect: rollout.blocked_by_defect,
+            cannot_retry: rollout.cannot_retry,
             unrendered_clusters: rollout.unrendered_clusters.into(),
             awaited_clusters: rollout.awaited_clusters,
             notes: rollout.notes,

@@ -183,6 +183,10 @@ fn describe_stop(rollout: &Rollout) -> Option<String> {
             "the rollout of {bundle} has failed, so no further wave starts; `drover rollout describe {bundle}` shows the \
              cause and the next steps"
         )),
+        ("aborted", _) if rollout.cannot_retry => Some(format!(
+            "the rollout of {bundle} was aborted, so no wave is waiting for approval; {}",
+            show::WITHDRAWN_FROM_STAGE
+        )),
         ("aborted", _) => Some(format!(
             "the rollout of {bundle} was aborted, so no wave is waiting for approval; push a fix, or run `drover rollout \
              retry {bundle}`"

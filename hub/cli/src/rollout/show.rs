@@ -29,6 +29,10 @@ pub struct Arguments {
 /// The name under which the hub records its own actions.
 pub(super) const HUB_OPERATOR: &str = "drover-hub";
 
+/// The advice for a rollout that the hub would refuse to retry.
+pub(super) const WITHDRAWN_FROM_STAGE: &str = "the commit is withdrawn from this stage; push a fix, or list the commits \
+                                               that can be deployed with `drover get stages`";
+
 /// The label of a note that is a warning.
 const WARNING: &str = "warning: ";
 
@@ -338,6 +342,10 @@ fn stop_notes(rollout: &Rollout) -> Vec<String> {
             "Blocked: Git still asks for a release that failed or was aborted earlier; see `drover history {bundle}`. \
              Push a fix, or deploy it again with `drover rollout retry {bundle}`."
         )),
+        ("aborted", Some(action)) if rollout.cannot_retry => {
+            notes.push(format!("Aborted {}.", attribution(action)));
+            notes.push(sentence(WITHDRAWN_FROM_STAGE));
+        }
         ("aborted", Some(action)) => {
             notes.push(format!(
                 "Aborted {}. Restart it with `drover rollout retry {bundle}`, or revert the updated clusters \

@@ -105,6 +105,7 @@ impl Action {
                 matches!(phase, RolloutPhase::Paused | RolloutPhase::Failed)
                     || (phase == RolloutPhase::Running && rollout.impaired)
             }
+            Self::Retry if rollout.cannot_retry => false,
             Self::Retry => {
                 let was_rolled_back = rollout.is_rollback && rollout.has_queued && rollout.pinned.is_empty();
                 matches!(phase, RolloutPhase::Failed | RolloutPhase::Aborted)
@@ -228,6 +229,13 @@ mod tests {
         assert_eq!(Action::offered(&failed), [Abort, Retry, Skip, Resume, Expedite]);
         let rollback = RolloutDetails { is_rollback: true, history: vec![<_>::default()], ..failed };
         assert_eq!(Action::offered(&rollback).first(), Some(&Retry));
+    }
+
+    #[test]
+    fn retry_is_offered_only_if_the_hub_would_accept_it() {
+        let aborted = RolloutDetails { goal: vec![1].into(), phase: RolloutPhase::Aborted.into(), ..<_>::default() };
+        assert_eq!(Action::offered(&aborted), [Action::Retry]);
+        assert_eq!(Action::offered(&RolloutDetails { cannot_retry: true, ..aborted }), []);
     }
 
     #[test]

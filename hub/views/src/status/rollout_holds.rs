@@ -23,7 +23,8 @@ use super::message::{Message, advice};
 use super::replica::StatusSource;
 use super::rollout_progress::{OwnHold, describe_awaited};
 use super::rollout_stop::{
-    active_rollout, end_of_rollback, failure_advice, has_withdrawn_release, pinned_name, waits_for_fix,
+    active_rollout, advice_after_abort, end_of_rollback, failure_advice, has_withdrawn_release, pinned_name,
+    waits_for_fix,
 };
 use super::target::ClusterBundle;
 use super::words::attributed_to;
@@ -179,7 +180,7 @@ impl<'a> RolloutHolds<'a> {
             Reason::Withdrawn | Reason::Stopped | Reason::Paused => stopped_hold(
                 (name, bundle),
                 &with_readable_state(bundle, rollout),
-                self.fleet.delivery().withdrawn_by(bundle),
+                advice_after_abort(self.fleet, name, bundle),
             )?,
             Reason::Approval | Reason::Approvers => {
                 let wave = wave_label(policy, &WaveGroup { wave: own?.wave, group: String::new() });
@@ -673,11 +674,7 @@ fn reverted_hold(name: &str, bundle: &Bundle, rollout: &Rollout) -> Hold {
 }
 
 /// The hold of a rollout that has failed, is paused or was aborted.
-pub(super) fn stopped_hold(
-    (bundle, state): (&str, &Bundle),
-    rollout: &Rollout,
-    withdrawn_by: Option<&str>,
-) -> Option<Hold> {
+pub(super) fn stopped_hold((bundle, state): (&str, &Bundle), rollout: &Rollout, after_abort: Message) -> Option<Hold> {
     let by_operator = |kind: HoldKind, by: &Attribution, next_step: Message| {
         let message =
             Message::new(format!("the rollout was {} {}", kind.as_str(), attributed_to(by))).advise(next_step);
@@ -701,14 +698,7 @@ pub(super) fn stopped_hold(
             by,
             advice("the next eligible commit replaces it; see ", "drover get stages", ""),
         ),
-        State::Aborted(by) if let Some(earlier) = withdrawn_by => {
-            by_operator(HoldKind::Aborted, by, Message::new(format!("push a fix or retry it in {earlier} first")))
-        }
-        State::Aborted(by) => by_operator(
-            HoldKind::Aborted,
-            by,
-            advice("push a fix or run ", format!("drover rollout retry {bundle}"), ""),
-        ),
+        State::Aborted(by) => by_operator(HoldKind::Aborted, by, after_abort),
         State::Running | State::Done => return None,
     })
 }
@@ -726,7 +716,7 @@ pub(super) fn awaited_promotion(target: &ClusterBundle<'_>) -> Option<Hold> {
         State::Running if rollout.is_awaiting_approval() => {
             Some(approval_hint(target, rollout).after("an earlier commit "))
         }
-        State::Paused(_) => Some(stopped_hold((name, target.bundle), rollout, None)?.message),
+        State::Paused(_) => Some(stopped_hold((name, target.bundle), rollout, Message::default())?.message),
         State::Failed(_) | State::Aborted(_) => Some(
             Message::new("the rollout of an earlier commit has stopped")
                 .advise_command("see ", format!("drover rollout describe {name}")),

@@ -83,6 +83,23 @@ pub(super) fn waits_for_fix(bundle: &Bundle) -> bool {
     bundle.rollout.as_deref().is_some_and(has_stopped) && wants_rejected_content(bundle)
 }
 
+/// Why the hub would refuse to retry a stage's aborted rollout.
+#[must_use]
+pub fn retry_obstacle(fleet: &Fleet, bundle: &Bundle) -> Option<String> {
+    let rollout = bundle.rollout.as_deref()?;
+    let is_aborted = matches!(rollout.state, State::Aborted(_)) && !rollout.is_rollback;
+    if is_aborted { fleet.delivery().withdrawal(bundle) } else { None }
+}
+
+/// The next step for an aborted rollout. It names `rollout retry` only if the hub would accept that.
+pub(super) fn advice_after_abort(fleet: &Fleet, name: &str, bundle: &Bundle) -> Message {
+    match (retry_obstacle(fleet, bundle), fleet.delivery().withdrawn_by(bundle)) {
+        (_, Some(earlier)) => Message::new(format!("push a fix or retry it in {earlier} first")),
+        (Some(obstacle), None) => advice(format!("{obstacle}; see "), "drover get stages", ""),
+        (None, None) => advice("push a fix or run ", format!("drover rollout retry {name}"), ""),
+    }
+}
+
 /// A release digest does not tell commits apart that differ only in variables.
 pub(super) fn pinned_name(bundle: &Bundle, release: &Digest) -> String {
     match bundle.current_revision().filter(|revision| !revision.commit.is_empty()) {
@@ -135,11 +152,7 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
                     .map_or_else(|| "this release was stopped earlier".into(), |stop| stop.message),
             };
             let stop = stop.unwrap_or_else(|| Stop::new(RolloutState::Aborted, cause, false));
-            let retry = match fleet.delivery().withdrawn_by(bundle) {
-                Some(earlier) => Message::new(format!("retry it in {earlier} first")),
-                None => advice("run ", format!("drover rollout retry {name}"), ""),
-            };
-            stop.advise(retry.after("Git still asks for that release; push a fix or "))
+            stop.advise(advice_after_abort(fleet, name, bundle).after("Git still asks for that release; "))
         }
         State::Failed(group) => {
             let result = format!("{} failed", wave_label(&rollout.policy, group));

@@ -21,7 +21,7 @@ use super::rollout_progress::{
     describe_reconnect_wait, describe_soak, describe_window_wait,
 };
 use super::rollout_state::RolloutState;
-use super::rollout_stop::active_rollout;
+use super::rollout_stop::{active_rollout, retry_obstacle};
 use super::words::{attributed_to, count_clusters};
 
 const AWAITED_CLUSTERS_MAX: usize = 20;
@@ -339,11 +339,11 @@ fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message>
     let rollout = bundle.rollout.as_ref().filter(|rollout| !rollout.state.is_refused())?;
     let retry = || advice("push a fix or run ", format!("drover rollout retry {name}"), "");
     match rollout.state {
-        _ if bundle.is_withdrawn() && fleet.delivery().withdrawal(bundle).is_none() => Some(retry()),
-        _ if bundle.is_withdrawn() => {
+        _ if retry_obstacle(fleet, bundle).is_some() => {
             let earlier = fleet.bundles().get(fleet.delivery().withdrawn_by(bundle)?)?;
             active_rollout(earlier).is_none().then(|| "push a fix".into())
         }
+        _ if bundle.is_withdrawn() => Some(retry()),
         _ if !bundle.is_at_goal() => None,
         State::Paused(_) => Some(advice("continue it with ", format!("drover rollout resume {name}"), "")),
         State::Aborted(_) | State::Failed(_) if bundle.goals.stage().is_some() && !rollout.is_rollback => Some(retry()),

@@ -158,6 +158,45 @@ fn withdraw_and_hotfix(fleet: &Fleet) -> Result<()> {
     check_banners(fleet, ["v6 on dev.", "v4 on staging.", "v6 on shop."])
 }
 
+/// Production's rollout ends by a rollback in staging, by itself or after an operator's abort.
+#[test]
+#[ignore = "slow end-to-end test"]
+fn retry_is_suggested_only_while_the_hub_accepts_it() -> Result<()> {
+    const RETRY: &str = "drover rollout retry";
+    for operator_aborts in [false, true] {
+        let mut fleet = fleet()?;
+        let v1 = fleet.repo.commit("first")?;
+        fleet.start_hub()?;
+        fleet.join_all(&CLUSTERS)?;
+        wait_for_approval(&fleet, &v1)?;
+        ship(&fleet, &v1)?;
+        let v2 = commit(&fleet, 2)?;
+        wait_for_approval(&fleet, &v2)?;
+        if operator_aborts {
+            expect(&fleet, "rollout abort web-prod", 0, "")?;
+            expect(&fleet, "rollout describe web-prod", 0, RETRY)?;
+        }
+
+        expect(&fleet, "rollback web-staging", 0, "")?;
+        expect(&fleet, "rollout retry web-prod", 1, "rolled back in main/web-staging")?;
+        let reads = ["rollout list web-prod", "rollout describe web-prod", "explain prod-eu web-prod"];
+        let commands = ["approve", "resume", "pause", "abort", "expedite", "skip --cluster prod-eu"];
+        let commands = commands.map(|command| (format!("rollout {command} web-prod"), 1));
+        for (line, code) in reads.map(|line| (line.to_owned(), 0)).into_iter().chain(commands) {
+            let (stdout, stderr) = Cli::new(&fleet, "context").expect(&line, code, "aborted")?;
+            ensure!(!stdout.contains(RETRY) && !stderr.contains(RETRY), "{line}: {stdout}{stderr}");
+        }
+
+        expect(&fleet, "rollback web-staging --unpin", 0, "")?;
+        expect(&fleet, "rollout retry web-staging", 0, "")?;
+        let describe = || fleet.drover(&["rollout", "describe", "web-prod"]);
+        wait_for_value("the advice to retry", describe, |text| text.contains(RETRY))?;
+        expect(&fleet, "rollout retry web-prod", 0, "")?;
+        wait_for_approval(&fleet, &v2)?;
+    }
+    Ok(())
+}
+
 #[test]
 #[ignore = "slow end-to-end test"]
 fn waiting_commits_are_explained_and_keep_their_pending_status() -> Result<()> {

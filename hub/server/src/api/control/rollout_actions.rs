@@ -35,6 +35,7 @@ pub(super) fn action(
     if known.rollout.is_none() && !matches!(wanted, Wanted::RollBack | Wanted::Unpin | Wanted::Unspecified) {
         return Err(no_rollout(&bundle, known.goals.promoted_from()));
     }
+    check_not_withdrawn(fleet, &bundle, known, wanted)?;
     let cluster_named = || match cluster.is_empty() {
         true => Err(invalid_field("cluster", "cluster is required")),
         false => Ok(cluster.clone()),
@@ -79,6 +80,21 @@ pub(super) fn action(
         (_, Some(shown)) => shown,
     };
     Ok(OperatorAction::Rollout { bundle, goal, action: order })
+}
+
+/// The log refuses these commands for any aborted rollout, and suggests a retry. That is no help if it would refuse the
+/// retry too.
+fn check_not_withdrawn(fleet: &Fleet, name: &str, bundle: &Bundle, wanted: Wanted) -> Result<(), Status> {
+    use Wanted::{Abort, Approve, Expedite, Pause, Resume, Skip};
+    match hub_views::status::retry_obstacle(fleet, bundle) {
+        Some(obstacle) if matches!(wanted, Pause | Resume | Approve | Skip | Abort | Expedite) => {
+            Err(Status::failed_precondition(format!(
+                "the rollout of {name} was aborted and cannot go on, because {obstacle}; push a fix, or list the \
+                 commits that can be deployed with `drover get stages`"
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The goal that waits behind a pin must be that of the newest commit, because an earlier one may still have the fault.

@@ -233,6 +233,32 @@ fn rollback_in_any_earlier_stage_withdraws_the_commits_that_it_undoes() {
 }
 
 #[test]
+fn aborted_stage_suggests_no_retry_once_its_commit_is_withdrawn() {
+    let suggests_retry = |pipeline: &Pipeline| {
+        let summaries = rollout_summaries(&pipeline.hub.fleet, &pipeline.hub.replica);
+        let production = summaries.into_iter().find(|summary| summary.bundle == PROD).unwrap();
+        assert_eq!(production.state, RolloutState::Aborted);
+        production.message.to_string().contains("drover rollout retry")
+    };
+    for is_force_pushed in [false, true] {
+        let mut pipeline = Pipeline::new([SOAKED, PLAIN, SOAKED]);
+        pipeline.release(2).pass(61).runs([2; 3]).act(PROD, RolloutAction::Abort);
+        assert!(suggests_retry(&pipeline));
+
+        let refusal = if is_force_pushed {
+            pipeline.hub.apply(Command::Rewind { source: "main".into(), commit: sha(3) });
+            pipeline.release(3);
+            "a force-push replaced this commit"
+        } else {
+            pipeline.roll_back(STAGING, 1);
+            "rolled back in main/staging"
+        };
+        pipeline.refuses(PROD, RolloutAction::Retry { cluster: None }, refusal);
+        assert!(!suggests_retry(&pipeline), "{refusal}");
+    }
+}
+
+#[test]
 fn failed_commit_is_not_promoted_whatever_the_policy() {
     for (action, state) in
         [("pause", Eligibility::Failed), ("rollback", Eligibility::RolledBack), ("continue", Eligibility::Waiting)]
