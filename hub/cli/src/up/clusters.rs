@@ -61,15 +61,20 @@ pub fn is_disabled(cluster: &ClusterDetails) -> bool {
     cluster.labels.get(LOCAL_LABEL.0).is_some_and(|value| value == DISABLED)
 }
 
-/// The Kubernetes spokes to run, by cluster name. Returns `None` until the hub has accepted a commit, because the declared
-/// clusters are unknown before that. `has_joined` tells whether a spoke in the work directory has joined under a name.
+/// Whether the status has all declared clusters. Until the hub has accepted a commit, it can have some or none.
+pub fn are_known(status: &FleetStatus) -> bool {
+    status.sources.iter().any(|source| !source.commit.is_empty())
+}
+
+/// The Kubernetes spokes to run, by cluster name; `None` until the declared clusters [`are_known`].
+/// `has_joined` tells whether a spoke in the work directory has joined under a name.
 pub fn wanted(
     status: &FleetStatus,
     has_joined: impl Fn(&str) -> bool,
     count: Option<u16>,
     kubeconfigs: &[Kubeconfig],
 ) -> Result<Option<BTreeMap<String, SpokeSpec>>> {
-    if status.sources.iter().all(|source| source.commit.is_empty()) {
+    if !are_known(status) {
         return Ok(None);
     }
     // A cluster keeps its workloads when its declaration is removed, so its spoke keeps running too.

@@ -135,7 +135,7 @@ impl Demo {
                 let is_simulated = self.fleet.is_simulated(OFFLINE_STORE);
                 ensure!(
                     is_simulated || !is_real,
-                    "the demo needs simulated clusters\nstart the fleet without --kubeconfig"
+                    "the demo needs simulated clusters\nstart the fleet without --kubeconfig, or run `make demo` without CLUSTERS=kube"
                 );
                 if is_simulated && (!is_first || is_ready(&status)) {
                     return Ok(());

@@ -144,15 +144,21 @@ impl Fleet {
     ) -> Result<Outcome> {
         let mut tick = tokio::time::interval(TICK);
         loop {
-            tokio::select! {
-                changed = hub_state.changed() => changed.context("the task that watches the hub has stopped")?,
-                _ = tick.tick() => self.skip_absent_clusters(client).await?,
-            }
+            let is_tick = tokio::select! {
+                changed = hub_state.changed() => {
+                    changed.context("the task that watches the hub has stopped")?;
+                    false
+                }
+                _ = tick.tick() => true,
+            };
             self.reap_children()?;
             let latest = hub_state.borrow_and_update().clone();
             self.update(latest)?;
             self.stop_spokes_with_outage().await;
             let delay = self.start_all_spokes(client).await?;
+            if is_tick && delay.is_none() {
+                self.skip_absent_clusters(client).await?;
+            }
             let mut reasons = Vec::from_iter(delay.into_iter().chain(self.reasons()));
             if reasons.is_empty() && deadline.is_some() {
                 reasons.extend(settled::outdated_source(client, &self.hub_state.status).await);
