@@ -124,7 +124,12 @@ impl Progress {
 
     /// The clusters that a rollback has restored, or had nothing to undo in.
     pub(super) fn restored(&self, bundle: &Bundle) -> RoaringBitmap {
-        &self.reported - bundle.assignments.unrestored().key_set()
+        // A cluster sends no report on a bundle that it does not have, as after the rollback of a rename.
+        let mut without_bundle = &self.all - bundle.assigned().key_set() - &bundle.assignments.removing().0;
+        if bundle.is_rolling_back() {
+            without_bundle -= bundle.goal().key_set();
+        }
+        (without_bundle | &self.reported) - bundle.assignments.unrestored().key_set()
     }
 
     /// The clusters that lists and details count as failed.

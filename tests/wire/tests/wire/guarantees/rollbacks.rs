@@ -51,6 +51,20 @@ fn rename_keeps_the_way_back() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
+fn rollback_of_a_rename_counts_all_clusters_as_restored() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start(AUTOMATIC)?;
+    shop.edit(BUNDLES, "name: web", "name: site")?;
+    shop.release("2")?;
+    shop.finish()?;
+    shop.run("rollback site")?;
+    shop.reaches(&["dev", "s1", "s2"], "1")?;
+    shop.await_output("rollout list site", "3/3 restored")?;
+    shop.run("rollback site --unpin")?;
+    shop.await_output("rollout list site", "3/3 restored").map(drop)
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
 fn rollback_takes_objects_back_across_a_merge_and_names_the_store_without_them() -> Result<()> {
     let shop = Shop::new(&single(""))?;
     shop.write("worker/drover.yaml", &single("").replace("name: web", "name: worker"))?;
