@@ -187,10 +187,14 @@ fn describe_stop(rollout: &Rollout) -> Option<String> {
             "the rollout of {bundle} was aborted, so no wave is waiting for approval; {}",
             show::WITHDRAWN_FROM_STAGE
         )),
-        ("aborted", _) => Some(format!(
-            "the rollout of {bundle} was aborted, so no wave is waiting for approval; push a fix, or run `drover rollout \
-             retry {bundle}`"
-        )),
+        ("aborted", _) => {
+            // After a rollback, the aborted rollout is only the hub's refusal to deploy that release again.
+            let ending = if rollout.status_or_state() == "rolled_back" { "rolled back" } else { "aborted" };
+            Some(format!(
+                "the rollout of {bundle} was {ending}, so no wave is waiting for approval; push a fix, or run `drover \
+                 rollout retry {bundle}`"
+            ))
+        }
         _ => None,
     }
 }
@@ -322,6 +326,14 @@ mod tests {
         let matches = |text| WaveChoice::parse(text).map(|choice| choice.matches(&wave));
         assert_eq!(["online", "3", "on", "2", "eu"].map(matches), [true, true, false, false, false].map(Ok));
         assert!(matches("").is_err());
+    }
+
+    #[test]
+    fn refusal_names_the_ending_that_the_list_shows() {
+        for (status, ending) in [("aborted", "was aborted"), ("rolled_back", "was rolled back")] {
+            let rollout = Rollout { state: "aborted".into(), status: Some(status.into()), ..Rollout::default() };
+            assert!(describe_stop(&rollout).is_some_and(|stop| stop.contains(ending)), "{status}");
+        }
     }
 
     #[test]
