@@ -49,6 +49,7 @@ fn running_rollout() -> rollout::Rollout {
         commit: Some(HEAD.into()),
         state: "running".into(),
         clusters: 70,
+        updated: 21,
         healthy: 19,
         failed: 1,
         waves: vec![canary, night, wave("rest", "pending", 10, 0)],
@@ -221,6 +222,16 @@ fn failing_rollout_says_so_and_keeps_its_json_status() {
     let json = serde_json::to_value(&rollout).unwrap();
     assert!(json["status"] == "running" && json["failing"]["remaining_secs"] == 100, "{json}");
     assert!(rollouts::list_table(&[rollout]).text(DISPLAY).contains("failing: no image"));
+}
+
+#[test]
+fn abort_suggests_a_rollback_only_if_clusters_were_updated() {
+    for updated in [0, 1] {
+        let stopped_by = Some(by_ada("too early"));
+        let rollout = rollout::Rollout { state: "aborted".into(), stopped_by, updated, ..running_rollout() };
+        let text = rollouts::text(&rollout, DisplayOptions { width: None, ..DISPLAY });
+        assert_eq!(text.contains("`drover rollback main/storefront`"), updated > 0, "{text}");
+    }
 }
 
 #[test]

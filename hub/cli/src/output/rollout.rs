@@ -102,6 +102,9 @@ pub struct Rollout {
     /// Whether it is aborted, and the hub would refuse a retry.
     #[serde(skip)]
     pub cannot_retry: bool,
+    /// Number of clusters that it has assigned the release to.
+    #[serde(skip)]
+    pub updated: u64,
     /// Up to 20 clusters that are offline, suspended or not joined, if the current wave waits only for such clusters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_clusters: Vec<String>,
@@ -513,6 +516,7 @@ impl From<status::RolloutDetails> for Rollout {
             goal: rollout.goal.to_vec(),
             blocked_by_defect: rollout.blocked_by_defect,
             cannot_retry: rollout.cannot_retry,
+            updated: rollout.updated_clusters.into(),
             unrendered_clusters: rollout.unrendered_clusters.into(),
             awaited_clusters: rollout.awaited_clusters,
             notes: rollout.notes,

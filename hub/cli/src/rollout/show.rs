@@ -346,6 +346,11 @@ fn stop_notes(rollout: &Rollout) -> Vec<String> {
             notes.push(format!("Aborted {}.", attribution(action)));
             notes.push(sentence(WITHDRAWN_FROM_STAGE));
         }
+        // A rollback would undo the release before this one.
+        ("aborted", Some(action)) if rollout.updated == 0 => notes.push(format!(
+            "Aborted {}. It has updated no cluster. Restart it with `drover rollout retry {bundle}`.",
+            attribution(action)
+        )),
         ("aborted", Some(action)) => {
             notes.push(format!(
                 "Aborted {}. Restart it with `drover rollout retry {bundle}`, or revert the updated clusters \
