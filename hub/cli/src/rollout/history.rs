@@ -26,10 +26,13 @@ pub fn rollouts(current: RolloutDetails) -> Vec<PastRollout> {
     let status = STATUSES.iter().find(|(state, _)| *state == current.state()).map(|(_, name)| (*name).to_owned());
     let mut rollouts: Vec<PastRollout> = Vec::new();
     for past in current.record.into_iter().chain(current.history.into_iter().rev()) {
-        // A hub of 0.4 or earlier does not name the rollback.
-        let number = if past.undone_by > 0 { past.undone_by } else { past.number + 1 };
+        // A hub of 0.4 or earlier does not name the rollback. Numbers start again after a rename, so a rollback further
+        // away can have the following number too.
+        let next = match past.undone_by {
+            0 => rollouts.last().filter(|next| next.is_rollback && next.number == past.number + 1),
+            number => rollouts.iter().rfind(|next| next.is_rollback && next.number == number),
+        };
         let mut past = PastRollout::from(past);
-        let next = rollouts.iter().rfind(|next| next.is_rollback && next.number == number);
         if let Some(rollback) = next.filter(|_| !past.is_rollback) {
             past.rolled_back = rollback.not_rolled_back == 0;
             past.not_rolled_back = rollback.not_rolled_back;

@@ -216,6 +216,14 @@ mod tests {
     }
 
     #[test]
+    fn range_before_a_rename_is_incomplete() {
+        let notes = push("4:shop:web 3:shop 2:shop 1:shop", None).notes;
+        assert_eq!(listed(&notes, "web", "4", "3"), "4 undone");
+        assert_eq!(listed(&notes, "web", "4", "1"), "4 undone incomplete");
+        assert_eq!(listed(&notes, "web", "3", "1"), "undone incomplete");
+    }
+
+    #[test]
     fn notes_wait_for_the_level_and_unused_ones_are_dropped() {
         let mut fleet = Fleet::new("hub");
         assert_eq!(retained(&fleet, "main", &push("1", None), Vec::new()), []);

@@ -7,6 +7,7 @@ use hub_core::planner::{WaveProgress, wave_groups};
 use hub_core::state::command::RolloutAction;
 use hub_core::state::rollout::State;
 use hub_core::state::{Bundle, Column, Fleet, PairId, RollbackTarget};
+use hub_desired::goal::Pair;
 use hub_desired::waves::{WaveGroup, by_wave, wave_label};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
@@ -117,6 +118,43 @@ pub fn following(check: &RollbackCheck<'_>, target: &RollbackTarget) -> Vec<(Str
     let is_partner = |bundle: &Bundle| bundle.turns().is_some_and(|turns| turns.shared_commit.is_none());
     let following = after.bundles().iter().filter(|(_, bundle)| bundle.followed_rollback() == Some(check.name));
     following.filter(|(_, bundle)| is_partner(bundle)).map(transitions).collect()
+}
+
+/// Completes the transitions of a rename, which would otherwise add all objects under the new name and remove them
+/// under the old one. The spoke updates them in place. `is_visible` says whose content the caller may see.
+pub fn join_renames(check: &RollbackCheck<'_>, transitions: &mut [Transition], is_visible: impl Fn(&str) -> bool) {
+    let RollbackCheck { fleet, replica, name, bundle, .. } = *check;
+    let is_declared = bundle.declaration.declared();
+    let is_counterpart = |(other, known): &(&String, &Arc<Bundle>)| {
+        known.declaration.declared() != is_declared
+            && other.split('/').next() == name.split('/').next()
+            && !known.is_at_goal()
+            && is_visible(other)
+    };
+    let counterparts = Vec::from_iter(fleet.bundles().iter().filter(is_counterpart).map(|(_, known)| known));
+    let share_objects = |one: &Pair, other: &Pair| match (replica.identities(one), replica.identities(other)) {
+        (Some(one), Some(other)) => one.objects.keys().any(|object| other.objects.contains_key(object)),
+        _ => false,
+    };
+
+    for transition in transitions {
+        let cluster = transition.cluster;
+        let (own, missing) = match transition {
+            Transition { before: missing @ None, after: Some(own), .. } if is_declared => (*own, missing),
+            Transition { before: Some(own), after: missing @ None, .. } if !is_declared => (*own, missing),
+            _ => continue,
+        };
+        let content = |other: &&Arc<Bundle>| match (fleet.assigned(other, cluster), is_declared) {
+            (assigned, true) => assigned,
+            (None, false) => fleet.goal(other, cluster).filter(|pair| !pair.is_withheld()),
+            (Some(_), false) => None,
+        };
+        let mut matching = counterparts.iter().filter_map(content).filter(|other| share_objects(&own, other));
+        // A merge or a split has no single counterpart.
+        if let (Some(only), None) = (matching.next(), matching.next()) {
+            *missing = Some(only);
+        }
+    }
 }
 
 /// `base`, or an older commit that a changing cluster still runs. That cluster gets the commits in between too.

@@ -8,7 +8,7 @@ use hub_core::state::{Bundle, Column, Fleet, PairId, RollbackTarget};
 use hub_desired::source::commit_link::commit_url;
 use hub_views::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
 use hub_views::status::coverage::Review;
-use hub_views::status::preview::{Preview, ReleasedWave, Subject, following, preview, released_waves};
+use hub_views::status::preview::{Preview, ReleasedWave, Subject, following, join_renames, preview, released_waves};
 use hub_views::status::{
     RollbackCheck, UnrestoredCluster, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,
     withdrawn_target_warning,
@@ -160,6 +160,9 @@ fn rollout_changes(
     let Preview { release, commit, is_rollback, mut transitions, unreached, .. } = preview;
     let is_visible =
         |other: &str| visible.as_ref().is_none_or(|visible| visible.coverage(fleet, other) == Coverage::Full);
+    if !is_rollback {
+        join_renames(&check, &mut transitions, is_visible);
+    }
     for (other, more) in target.iter().flat_map(|target| following(&check, target)) {
         if is_visible(&other) {
             transitions.extend(more);
@@ -171,11 +174,7 @@ fn rollout_changes(
     let found = changes::compare_together(&transitions, event, &|digest| bodies.store().get(digest).ok().flatten());
     let names_max = if request.all_clusters { usize::MAX } else { limits::SUMMARY_EXAMPLE_CLUSTERS_MAX };
     let changing: RoaringBitmap = transitions.iter().map(|transition| transition.cluster).collect();
-    let variables = found.variables.into_iter().map(|(change, clusters)| wire::VariableChange {
-        change: Some(field(change)),
-        clusters: count(clusters.len() as u64),
-        example_clusters: examples(fleet, &clusters, names_max),
-    });
+    let variables = found.variables.into_iter().map(|(change, clusters)| variable(fleet, change, &clusters, names_max));
 
     Ok(wire::GetRolloutChangesResponse {
         rollback_target: to.map(|to| to.to_string()).unwrap_or_default(),
@@ -302,6 +301,14 @@ pub(super) fn change_set(fleet: &Fleet, set: ChangeSet, names_max: usize) -> wir
         restarts: set.restarts.iter().map(ToString::to_string).collect(),
         restarts_omitted: count(set.restarts_omitted as u64),
         values_from_cluster: examples(fleet, set.values_from.as_slice(), 1).pop().unwrap_or_default(),
+    }
+}
+
+fn variable(fleet: &Fleet, change: FieldChange, clusters: &[u32], names_max: usize) -> wire::VariableChange {
+    wire::VariableChange {
+        change: Some(field(change)),
+        clusters: count(clusters.len() as u64),
+        example_clusters: examples(fleet, clusters, names_max),
     }
 }
 

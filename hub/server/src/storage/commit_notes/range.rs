@@ -30,7 +30,12 @@ pub(crate) fn between<'a>(notes: &'a [CommitNote], bundle: &str, bases: &[&'a st
     let is_cut = notes.iter().take(older).any(|note| note.cut_bundles.contains(bundle));
     // A first release has no history to miss, once the commit that adds the bundle is known.
     let has_gap = if base.is_some() { gap.is_some() || older == notes.len() } else { commits.is_empty() };
-    CommitRange { commits, base, is_undone: from < to, is_incomplete: is_cut || has_gap }
+    // The commits before a rename have the bundle under its former name.
+    let first = notes.iter().rposition(|note| note.bundles.contains(bundle) || note.cut_bundles.contains(bundle));
+    let has_former_name = base.is_some()
+        && first.is_some_and(|first| first + 1 < older)
+        && notes.get(older).is_some_and(|note| !note.bundles.is_empty());
+    CommitRange { commits, base, is_undone: from < to, is_incomplete: is_cut || has_gap || has_former_name }
 }
 
 /// The newest commit up to `commit` that touches the bundle, if that is known.

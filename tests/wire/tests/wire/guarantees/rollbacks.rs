@@ -65,6 +65,42 @@ fn rollback_of_a_rename_counts_all_clusters_as_restored() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
+fn diff_of_a_rename_shows_the_changed_fields() -> Result<()> {
+    for replaces in ["", "replaces: [web], "] {
+        let shop = Shop::new(&single(""))?.start(AUTOMATIC)?;
+        shop.policy("prod", MANUAL)?;
+        shop.edit(BUNDLES, "web}\nspec: {", &format!("site}}\nspec: {{{replaces}"))?;
+        shop.release("2")?;
+        shop.await_approval("site")?;
+        for bundle in ["site", "web"] {
+            let diff = shop.run(&format!("rollout diff {bundle}"))?;
+            let is_update = diff.contains("! ConfigMap shop/web") && diff.contains("1 → 2");
+            ensure!(is_update && !diff.contains("+ ConfigMap") && !diff.contains("- ConfigMap"), "{diff}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn rollback_after_a_rename_marks_only_the_undone_release() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start(AUTOMATIC)?;
+    for version in ["2", "3"] {
+        shop.release(version)?;
+        shop.finish()?;
+    }
+    shop.edit(BUNDLES, "web}\nspec: {", "site}\nspec: {replaces: [web], ")?;
+    shop.release("4")?;
+    shop.finish()?;
+    shop.run("rollback site")?;
+    shop.reaches(&["dev", "s1", "s2"], "3")?;
+    let history = shop.await_output("history site", "rolled back by")?;
+    ensure!(history.matches("rolled back by").count() == 1, "{history}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
 fn rollback_takes_objects_back_across_a_merge_and_names_the_store_without_them() -> Result<()> {
     let shop = Shop::new(&single(""))?;
     shop.write("worker/drover.yaml", &single("").replace("name: web", "name: worker"))?;
