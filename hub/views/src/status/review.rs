@@ -2,7 +2,7 @@
 
 use hub_core::state::command::RolloutAction;
 use hub_core::state::rollout::Rollout;
-use hub_core::state::{Bundle, Candidate, Fleet, RollbackTarget};
+use hub_core::state::{Bundle, Candidate, Eligibility, Fleet, RollbackTarget};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
@@ -170,7 +170,7 @@ fn list_clusters(fleet: &Fleet, clusters: &RoaringBitmap) -> Option<String> {
     (!names.is_empty()).then(|| with_more(names.join(", "), clusters.len() - names.len() as u64))
 }
 
-/// Set while a change is in a later stage or wave although no earlier one has run it.
+/// Set while a change is in a later stage or wave although no earlier one has proven it.
 pub(super) fn untested_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<&'static str> {
     let rollout =
         active_rollout(bundle).filter(|rollout| rollout.approval_scope.is_stored() && !rollout.is_rollback)?;
@@ -184,7 +184,12 @@ pub(super) fn untested_note(fleet: &Fleet, name: &str, bundle: &Bundle) -> Optio
     }
     let note = match bundle.goals.promoted_from() {
         Some(_) if is_tested_upstream(fleet, name, bundle, bundle.current_candidate()?) => return None,
-        Some(_) => "untested: no earlier stage has run this change",
+        // Only a hotfix starts a commit that an earlier stage has stopped.
+        Some(_) => match fleet.delivery().eligibility(bundle, bundle.current_candidate()?).0 {
+            Eligibility::RolledBack => "warning: an earlier stage has rolled this commit back",
+            Eligibility::Failed => "warning: this commit has failed or was aborted in an earlier stage",
+            _ => "untested: no earlier stage has run this change",
+        },
         None if current.wave > 0 => "untested: no earlier wave has run this change",
         None => return None,
     };

@@ -51,12 +51,16 @@ pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
     let bundle = fleet.bundles().get(name)?;
     let (stage, current) = (bundle.goals.stage().as_ref()?, bundle.current_candidate());
     let view = |candidate: &Candidate| {
-        let state = fleet.delivery().eligibility(bundle, candidate).0;
+        let (state, earlier) = fleet.delivery().eligibility(bundle, candidate);
         let changed_clusters = changed_clusters(bundle, candidate).map_or(0, |clusters| clusters.len());
         let mut message = fleet.delivery().describe_eligibility(name, bundle, candidate);
         if state == Eligibility::Eligible && changed_clusters > 0 && !is_tested_upstream(fleet, name, bundle, candidate)
         {
             message += "; untested: it changes no earlier stage";
+        }
+        let is_pinned = fleet.bundles().get(earlier).is_some_and(|earlier| earlier.goals.pinned().is_some());
+        if state == Eligibility::Waiting && is_pinned {
+            message += &format!("; that stage is pinned until `drover rollback {earlier} --unpin`");
         }
         let goal = candidate.content.as_ref().map(|content| &content.goal);
         if state == Eligibility::Eligible && goal.is_some_and(|goal| fleet.delivery().is_rejected(bundle, goal)) {

@@ -140,10 +140,13 @@ fn withdraw_and_hotfix(fleet: &Fleet) -> Result<()> {
     expect(fleet, "rollback web-staging", 0, "")?;
     expect(fleet, &format!("rollout approve web-prod --commit {v5}"), 1, "rolled back")?;
     expect(fleet, &format!("wait --commit {v5} --bundle web-prod --timeout 2m"), 1, "main/web-staging")?;
+    expect(fleet, "rollout retry web-staging", 1, "`drover rollback main/web-staging --unpin`")?;
 
     // Staging is pinned, so it proves nothing.
     let v6 = commit(fleet, 6)?;
     wait(fleet, "dev", &v6)?;
+    let (stages, _) = Cli::new(fleet, "context").expect("get stages web-prod -o json", 0, &v6)?;
+    ensure!(stages.contains("`drover rollback main/web-staging --unpin`"), "{stages}");
     expect(fleet, &format!("rollout approve web-prod --commit {v6}"), 1, "main/web-staging")?;
     expect(fleet, &format!("rollout hotfix web-prod --commit {v6}"), 2, "--reason")?;
     expect(fleet, &format!("rollout hotfix web-dev --commit {v6} --reason no"), 1, "promotedFrom")?;

@@ -237,6 +237,11 @@ impl Commands {
                 if is_frozen { ". Frozen clusters still wait, unless an admin adds --through-freeze" } else { "" }
                     .into()
             }
+            OperatorAction::Rollout { bundle, action: RolloutAction::Retry { cluster: None }, .. }
+                if self.log.state().fleet().bundles().get(bundle).is_some_and(|one| one.goals.pinned().is_some()) =>
+            {
+                format!(". A rollback has pinned {bundle}; to follow Git again, run `drover rollback {bundle} --unpin`")
+            }
             OperatorAction::RemoveCluster(_) => "; its objects keep their owner labels".into(),
             OperatorAction::Leave { cluster, .. } if !self.log.state().fleet().clusters().contains_key(cluster) => {
                 String::new()

@@ -259,6 +259,15 @@ fn aborted_stage_suggests_no_retry_once_its_commit_is_withdrawn() {
 }
 
 #[test]
+fn hotfix_warns_that_an_earlier_stage_has_rolled_its_commit_back() {
+    let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
+    pipeline.release(2).roll_back(STAGING, 1).roll_back(DEV, 1).act(PROD, hotfix(2)).runs([1, 1, 1]);
+    let fleet = &pipeline.hub.fleet;
+    let notes = Vec::from_iter(review_notes(fleet, PROD, &fleet.bundles()[PROD]).into_iter().map(String::from));
+    assert_eq!(notes, ["warning: an earlier stage has rolled this commit back"]);
+}
+
+#[test]
 fn failed_commit_is_not_promoted_whatever_the_policy() {
     for (action, state) in
         [("pause", Eligibility::Failed), ("rollback", Eligibility::RolledBack), ("continue", Eligibility::Waiting)]
