@@ -39,7 +39,7 @@ pub async fn skip(client: &mut Client, status: &FleetStatus, started: &BTreeSet<
 
 /// The clusters that are not `started`, and for which no other spoke has ever connected.
 fn absent_clusters<'a>(status: &'a FleetStatus, started: &BTreeSet<String>) -> BTreeSet<&'a String> {
-    // No spoke starts before then, so every cluster would look absent.
+    // No spoke starts until the hub has accepted a commit, so every cluster would look absent.
     if !clusters::are_known(status) {
         return BTreeSet::new();
     }

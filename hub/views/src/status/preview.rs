@@ -125,13 +125,12 @@ pub fn following(check: &RollbackCheck<'_>, target: &RollbackTarget) -> Vec<(Str
 pub fn join_renames(check: &RollbackCheck<'_>, transitions: &mut [Transition], is_visible: impl Fn(&str) -> bool) {
     let RollbackCheck { fleet, replica, name, bundle, .. } = *check;
     let is_declared = bundle.declaration.declared();
-    let is_counterpart = |(other, known): &(&String, &Arc<Bundle>)| {
-        known.declaration.declared() != is_declared
-            && other.split('/').next() == name.split('/').next()
-            && !known.is_at_goal()
-            && is_visible(other)
+    let is_changing = |(other, known): &(&String, &Arc<Bundle>)| {
+        *other != name && other.split('/').next() == name.split('/').next() && !known.is_at_goal()
     };
-    let counterparts = Vec::from_iter(fleet.bundles().iter().filter(is_counterpart).map(|(_, known)| known));
+    // A bundle on the same side is another new name of a split, or another old name of a merge.
+    let (same_side, counterparts): (Vec<_>, Vec<_>) =
+        fleet.bundles().iter().filter(is_changing).partition(|(_, known)| known.declaration.declared() == is_declared);
     let share_objects = |one: &Pair, other: &Pair| match (replica.identities(one), replica.identities(other)) {
         (Some(one), Some(other)) => one.objects.keys().any(|object| other.objects.contains_key(object)),
         _ => false,
@@ -144,16 +143,26 @@ pub fn join_renames(check: &RollbackCheck<'_>, transitions: &mut [Transition], i
             Transition { before: Some(own), after: missing @ None, .. } if !is_declared => (*own, missing),
             _ => continue,
         };
-        let content = |other: &&Arc<Bundle>| match (fleet.assigned(other, cluster), is_declared) {
-            (assigned, true) => assigned,
-            (None, false) => fleet.goal(other, cluster).filter(|pair| !pair.is_withheld()),
-            (Some(_), false) => None,
-        };
-        let mut matching = counterparts.iter().filter_map(content).filter(|other| share_objects(&own, other));
-        // A merge or a split has no single counterpart.
-        if let (Some(only), None) = (matching.next(), matching.next()) {
-            *missing = Some(only);
+        let mut matching = counterparts.iter().filter_map(|(other, known)| {
+            let content = exchanged_content(fleet, known, cluster)?;
+            share_objects(&own, &content).then_some((other, known, content))
+        });
+        let (Some((other, known, content)), None) = (matching.next(), matching.next()) else { continue };
+        let merges_into_existing = !is_declared && fleet.assigned(known, cluster).is_some();
+        let mut same_side_content = same_side.iter().filter_map(|(_, known)| exchanged_content(fleet, known, cluster));
+        let is_split_or_merge = merges_into_existing || same_side_content.any(|pair| share_objects(&pair, &content));
+        if is_visible(other) && !is_split_or_merge {
+            *missing = Some(content);
         }
+    }
+}
+
+/// The content that a declared bundle will have in a cluster, or that a bundle which Git has dropped still has there.
+fn exchanged_content(fleet: &Fleet, bundle: &Bundle, cluster: u32) -> Option<Pair> {
+    if bundle.declaration.declared() {
+        fleet.goal(bundle, cluster).filter(|pair| !pair.is_withheld())
+    } else {
+        fleet.assigned(bundle, cluster)
     }
 }
 
