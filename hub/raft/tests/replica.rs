@@ -4,7 +4,8 @@
 
 use crate::common;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use common::{List, list, open, open_with, propose};
 use hub_raft::{InitError, Leader, NoPeers, OpenError, Options, ProposeError, Raft};
@@ -114,30 +115,47 @@ async fn snapshots_replace_the_log_and_survive() {
     for n in 0..100 {
         propose(&raft, n).await;
     }
-    raft.shutdown().await;
-    let snapshots: Vec<_> = std::fs::read_dir(dir.join("snapshots")).unwrap().map(|f| f.unwrap().path()).collect();
-    assert_eq!(snapshots.len(), 1, "{snapshots:?}");
+    close(&raft, &dir).await;
+    only_snapshot(&dir);
     assert!(first_index(&dir) > 30, "the log begins at {}", first_index(&dir));
 
     let raft = open_with(&dir, frequent_snapshots()).await.unwrap();
     assert_eq!(list(&raft), (0..100).collect::<Vec<_>>());
     propose(&raft, 100).await;
-    raft.shutdown().await;
+    close(&raft, &dir).await;
 
-    let mut bytes = std::fs::read(&snapshots[0]).unwrap();
+    let snapshot = only_snapshot(&dir);
+    let mut bytes = std::fs::read(&snapshot).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    std::fs::write(&snapshots[0], bytes).unwrap();
+    std::fs::write(&snapshot, bytes).unwrap();
     let error = open_with(&dir, frequent_snapshots()).await.err().unwrap().to_string();
     assert!(error.contains("corrupt") && error.contains("snapshots"), "{error}");
 
-    std::fs::remove_file(&snapshots[0]).unwrap();
+    std::fs::remove_file(&snapshot).unwrap();
     let error = open_with(&dir, frequent_snapshots()).await.err().unwrap();
     assert!(matches!(error, OpenError::Gap { .. }), "{error}");
 }
 
+/// Shuts the replica down and waits for its log to close. A task of openraft can still read the log for a moment.
+async fn close(raft: &Raft<List>, dir: &Path) {
+    raft.shutdown().await;
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while matches!(redb::Database::open(dir.join("log.redb")), Err(redb::DatabaseError::DatabaseAlreadyOpen)) {
+        assert!(Instant::now() < deadline, "the log is still open");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// The snapshot file. Panics unless there is exactly one.
+fn only_snapshot(dir: &Path) -> PathBuf {
+    let mut files: Vec<_> = std::fs::read_dir(dir.join("snapshots")).unwrap().map(|f| f.unwrap().path()).collect();
+    assert_eq!(files.len(), 1, "{files:?}");
+    files.remove(0)
+}
+
 /// The index of the first entry still in the log.
-fn first_index(dir: &std::path::Path) -> u64 {
+fn first_index(dir: &Path) -> u64 {
     use redb::{ReadableDatabase, ReadableTable};
     let database = redb::Database::open(dir.join("log.redb")).unwrap();
     let read = database.begin_read().unwrap();
@@ -175,7 +193,7 @@ async fn a_hub_recovers_from_one_replica() {
         }
         let (id, index) = (raft.id(), raft.applied().borrow().index);
         assert!(matches!(hub_raft::read(&dir, List::default()), Err(OpenError::InUse { .. })));
-        raft.shutdown().await;
+        close(&raft, &dir).await;
         let salvaged = hub_raft::read(&dir, List::default()).unwrap();
         assert_eq!((salvaged.index, salvaged.replicas), (index, [id].into()));
         assert_eq!(*salvaged.machine.0, (0..numbers.end).collect::<Vec<_>>());
