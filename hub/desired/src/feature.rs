@@ -191,6 +191,7 @@ features! {
     PrepullAfterApproval { level: 12, text: "`prepullAfterApproval`", fields: ["RolloutPolicy.waves.prepullAfterApproval"] }
     ApiVersionOverrides { level: 12, text: "`apiVersions` in an override", fields: ["Bundle.overrides.apiVersions"] }
     IntermediateCas { level: 12, text: "an intermediate CA" }
+    KeptFields { level: 12, rules: proto_model::crd::KEPT_FIELDS_RULES, text: "rollbacks that leave the fields of a CRD" }
     ManyTeams { level: 12, text: "more than 100 sources, 64 receivers or 1,000 role bindings" }
 }
 

@@ -6,21 +6,25 @@
 //! | Object | Result |
 //! |---|---|
 //! | ConfigMap `settings` | deleted, and counted by the [guard](BundleGuard) |
-//! | ConfigMap `web-5h2k9d8fct` | deleted but not counted, because a generated successor replaces it |
+//! | ConfigMap `web-5h2k9d8fct` | deleted but not counted, because a successor replaces it |
+//! | Namespace `shop`, in which the bundle still has objects | orphaned |
 //! | Secret `keys`, with the prune policy `Keep` | orphaned |
 //! | Service `web`, which another bundle now declares | transferred |
 
 mod guard;
 mod identities;
+mod skipped;
+mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::annotations::Prune;
 use proto_model::protected_kinds::stands_for_machines_or_data;
-use proto_model::{GroupKind, Identity, Permit, assign};
+use proto_model::{GroupKind, Identity, Permit, assign, crd};
 
-pub use guard::{BundleGuard, UnapprovedMove};
-pub use identities::Identities;
+pub use guard::{BundleGuard, Limit, UnapprovedMove, fleet_allowance};
+pub use identities::{Crd, Identities};
+pub use skipped::SkippedReleases;
 
 use crate::source::catalog::Guard;
 
@@ -28,18 +32,25 @@ use crate::source::catalog::Guard;
 pub struct Removals {
     /// Objects to delete, sorted.
     pub objects: Vec<Identity>,
-    /// Objects that are orphaned, because of their own or the bundle's prune policy.
+    /// Objects that are orphaned, because of their own or the bundle's prune policy, or because the bundle needs them.
     pub kept: Vec<Identity>,
     /// Objects that a rollback leaves in the bundle, instead of waiting for an approval to delete them.
     pub spared: Vec<Identity>,
     /// The objects to delete whose prune policy requires confirmation.
     pub to_confirm: BTreeSet<Identity>,
+    /// The objects to delete whose last prune policy in Git is unknown.
+    pub unverified: BTreeSet<Identity>,
+    /// The ConfigMaps, Secrets and Jobs to delete that the same move replaces.
+    pub replaced: BTreeSet<Identity>,
+    /// Whether the cluster's Jobs are known to have finished.
+    pub are_jobs_finished: bool,
+    /// The fields and versions that CRDs lose.
+    pub dropped_fields: BTreeMap<Identity, Vec<String>>,
     /// Objects that are transferred, by the full name of the new owner.
     pub transferred: BTreeMap<String, Vec<Identity>>,
     /// New owners that are not assigned those objects yet. This move must not precede theirs.
     pub pending_owners: BTreeSet<String>,
-    /// The number of deletions that count against the guard. Generated ConfigMaps and Secrets that the same move
-    /// replaces are exempt.
+    /// The number of deletions that count against the guard. Replaced objects and finished Jobs are exempt.
     pub counted: u64,
     /// The number of deletions whose prune policy requires confirmation.
     pub confirms: u64,
@@ -83,8 +94,6 @@ impl Removals {
         let none = BTreeMap::new();
         let named = after.map_or(&none, |after| &after.objects);
         let orphans = after.is_none() && before.orphans;
-        let stems: BTreeSet<(&GroupKind, &str, &str)> =
-            named.keys().filter_map(|id| Some((&id.kind, &*id.namespace, stem(id)?))).collect();
         let moved_out: BTreeSet<&Identity> = transferred.values().flatten().collect();
         let mut removals = Self { before: before.objects.len() as u64, orphans, ..Self::default() };
         // Both lists are sorted.
@@ -94,30 +103,61 @@ impl Removals {
             if staying.next_if(|other| *other <= id).is_some() || moved_out.contains(id) {
                 continue;
             }
-            if orphans || *prune == Prune::Keep {
+            if orphans || *prune == Prune::Keep || after.is_some_and(|after| after.need(id, before)) {
                 removals.kept.push(id.clone());
                 continue;
             }
-            removals.confirms += u64::from(*prune == Prune::Confirm);
             removals.to_confirm.extend((*prune == Prune::Confirm).then(|| id.clone()));
-            let has_successor = stem(id).is_some_and(|stem| stems.contains(&(&id.kind, &*id.namespace, stem)));
-            removals.counted += u64::from(!has_successor);
             removals.objects.push(id.clone());
+        }
+        if let Some(after) = after {
+            removals.replaced = successors::replaced(&removals.objects, before, after);
+            let dropped = before.crds.iter().filter_map(|(id, crd)| Some((id, crd.dropped_by(after.crds.get(id)?))));
+            removals.dropped_fields =
+                dropped.filter(|(_, paths)| !paths.is_empty()).map(|(id, paths)| (id.clone(), paths)).collect();
         }
         let has_survivors = !removals.kept.is_empty() || !transferred.is_empty();
         removals.empties = named.is_empty() && !has_survivors && !before.objects.is_empty();
         removals.is_last_workload =
             !named.is_empty() && removals.objects.iter().any(is_workload) && !named.keys().any(is_workload);
-        Self { transferred, pending_owners, ..removals }
+        Self { transferred, pending_owners, ..removals }.recounted()
+    }
+
+    fn counts(&self, id: &Identity) -> bool {
+        let is_finished = self.are_jobs_finished && successors::is_job(id);
+        !is_finished && !self.replaced.contains(id)
+    }
+
+    fn recounted(mut self) -> Self {
+        self.counted = self.objects.iter().filter(|id| self.counts(id)).count() as u64;
+        self.confirms = self.objects.iter().filter(|id| self.to_confirm.contains(id)).count() as u64;
+        self
+    }
+
+    /// The same move in a cluster whose Jobs have all finished; `None` if it deletes no Job.
+    #[must_use]
+    pub fn with_finished_jobs(&self) -> Option<Self> {
+        let deletes_job = self.objects.iter().any(successors::is_job);
+        deletes_job.then(|| Self { are_jobs_finished: true, ..self.clone() }.recounted())
+    }
+
+    /// Whether it deletes an object that another bundle or commit may want, counted or not. The name of a generated one
+    /// belongs to its old content.
+    #[must_use]
+    pub fn may_delete_wanted(&self) -> bool {
+        self.objects.iter().any(|id| !self.replaced.contains(id) || !successors::is_generated(id))
     }
 
     /// The permit for exactly these deletions.
     #[must_use]
     pub fn permit(&self, guard: &Guard) -> Permit {
-        let protected = self.objects.iter().map(|id| &id.kind);
+        let kinds = self.objects.iter().map(|id| &id.kind);
+        let mut protected: BTreeSet<GroupKind> =
+            kinds.filter(|kind| assign::is_protected(kind) || guard.protects(kind)).cloned().collect();
+        protected.extend((!self.dropped_fields.is_empty()).then(crd::field_kind));
         Permit {
             deletions: self.objects.len() as u64,
-            protected: protected.filter(|kind| assign::is_protected(kind) || guard.protects(kind)).cloned().collect(),
+            protected,
             // Safe to set, because the guard holds such a move until it is approved.
             confirmed: self.confirms > 0,
             orphan: self.orphans,
@@ -126,36 +166,29 @@ impl Removals {
         }
     }
 
-    /// Whether any deletion needs approval regardless of the count: a protected kind, or an object that requires
-    /// confirmation.
+    /// Whether any deletion needs approval regardless of the count: a protected kind, an object that requires
+    /// confirmation, or a field of a CRD.
     #[must_use]
     pub fn is_protected(&self, guard: &Guard) -> bool {
-        self.objects.iter().any(|id| self.protects(id, guard))
+        !self.dropped_fields.is_empty() || self.objects.iter().any(|id| self.protects(id, guard))
     }
 
     /// Whether the deletion of this object needs approval regardless of the count.
     #[must_use]
     pub fn protects(&self, id: &Identity, guard: &Guard) -> bool {
-        // Not in the default `Guard`, because that value is part of the replicated state.
-        let is_always_protected = id.kind.is("apps", "StatefulSet") || stands_for_machines_or_data(&id.kind);
-        is_always_protected || guard.protects(&id.kind) || self.to_confirm.contains(id)
+        is_protected_kind(&id.kind, guard) || self.to_confirm.contains(id) || self.unverified.contains(id)
     }
 
     /// The same move without some deletions.
     #[must_use]
     pub fn sparing(&self, is_spared: impl Fn(&Identity) -> bool) -> Self {
         let (spared, objects): (Vec<_>, Vec<_>) = self.objects.iter().cloned().partition(is_spared);
-        let counted = self
-            .counted
-            .saturating_sub(spared.iter().filter(|id| stem(id).is_none()).count() as u64)
-            .min(objects.len() as u64);
-        let confirms = objects.iter().filter(|id| self.to_confirm.contains(id)).count() as u64;
-        Self { objects, spared, counted, confirms, ..self.clone() }
+        Self { objects, spared, ..self.clone() }.recounted()
     }
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let is_less = self.orphans || self.empties || !self.objects.is_empty();
+        let is_less = self.orphans || self.empties || !self.objects.is_empty() || !self.dropped_fields.is_empty();
         !is_less && self.kept.is_empty() && self.transferred.is_empty()
     }
 
@@ -166,117 +199,10 @@ impl Removals {
     }
 }
 
-/// The name of a generated ConfigMap or Secret without Kustomize's hash suffix, a dash and ten letters or digits.
-fn stem(identity: &Identity) -> Option<&str> {
-    let generated = identity.kind.is("", "ConfigMap") || identity.kind.is("", "Secret");
-    let (stem, hash) = identity.name.rsplit_once('-')?;
-    let is_hash = hash.len() == 10
-        && hash.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
-        && hash.bytes().any(|byte| byte.is_ascii_digit());
-    (generated && is_hash).then_some(stem)
+fn is_protected_kind(kind: &GroupKind, guard: &Guard) -> bool {
+    // Not in the default `Guard`, because that value is part of the replicated state.
+    kind.is("apps", "StatefulSet") || stands_for_machines_or_data(kind) || guard.protects(kind)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn config_map(name: &str) -> Identity {
-        Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name: name.into() }
-    }
-
-    fn config_maps(names: &[&str]) -> Identities {
-        names.iter().map(|name| config_map(name)).collect()
-    }
-
-    fn with_policies(policies: &[(&str, Prune)]) -> Identities {
-        Identities {
-            objects: policies.iter().map(|(name, prune)| (config_map(name), *prune)).collect(),
-            orphans: false,
-        }
-    }
-
-    #[test]
-    fn replaced_generated_objects_do_not_count() {
-        let removals =
-            Removals::between(&config_maps(&["web-5h2k9d8fct", "plain-name"]), Some(&config_maps(&["web-7k4m2h9t6b"])));
-        assert_eq!((removals.objects.len(), removals.counted, removals.empties), (2, 1, false));
-    }
-
-    #[test]
-    fn reported_identities_round_trip() {
-        let reported = Identities { orphans: true, ..with_policies(&[("a", Prune::Keep), ("b", Prune::Delete)]) };
-        assert_eq!(Identities::decode(&reported.encode()), Some(reported));
-        assert_eq!(Identities::decode(b"{}"), None);
-    }
-
-    #[test]
-    fn identities_from_two_clusters_are_merged() {
-        let mut one = with_policies(&[("a", Prune::Keep), ("b", Prune::Delete)]);
-        one.join(&with_policies(&[("a", Prune::Delete), ("c", Prune::Delete)]));
-        assert_eq!(one, with_policies(&[("a", Prune::Confirm), ("b", Prune::Delete), ("c", Prune::Delete)]));
-    }
-
-    #[test]
-    fn deleting_every_object_empties_the_bundle() {
-        assert!(Removals::between(&config_maps(&["a"]), None).empties);
-        assert!(Removals::between(&config_maps(&["a"]), Some(&config_maps(&[]))).empties);
-        assert!(!Removals::between(&config_maps(&[]), None).empties);
-    }
-
-    #[test]
-    fn prune_keep_objects_are_not_deleted() {
-        let before = with_policies(&[("a", Prune::Keep), ("b", Prune::Delete), ("c", Prune::First)]);
-        let removals = Removals::between(&before, None);
-        assert_eq!((removals.objects.len(), removals.counted, removals.kept.len(), removals.before), (2, 2, 1, 3));
-        assert!(!removals.empties, "one object is kept");
-        assert_eq!(removals.permit(&Guard::default()).deletions, 2);
-        let all = Removals::between(&with_policies(&[("a", Prune::Keep)]), None);
-        assert_eq!((all.objects.len(), all.empties, all.permit(&Guard::default())), (0, false, Permit::default()));
-    }
-
-    #[test]
-    fn prune_confirm_needs_approval_and_sets_the_permit_flag() {
-        let removals = Removals::between(
-            &with_policies(&[("a", Prune::Confirm), ("b", Prune::Delete)]),
-            Some(&config_maps(&["b"])),
-        );
-        assert!(removals.is_protected(&Guard::default()));
-        let permit = removals.permit(&Guard::default());
-        assert!(permit.confirmed && permit.deletions == 1, "{permit:?}");
-        // An object that is not deleted needs no confirmation.
-        assert!(
-            !Removals::between(&with_policies(&[("a", Prune::Confirm)]), Some(&config_maps(&["a"])))
-                .is_protected(&Guard::default())
-        );
-    }
-
-    #[test]
-    fn a_cluster_needs_approval_and_a_rollback_spares_it() {
-        let cluster = Identity { kind: GroupKind::of("cluster.x-k8s.io/v1beta2", "Cluster"), ..config_map("oslo") };
-        let before = [cluster.clone(), config_map("a"), config_map("b")].into_iter().collect();
-        let (removals, guard) = (Removals::between(&before, Some(&config_maps(&["b"]))), Guard::default());
-        assert!(removals.is_protected(&guard));
-        assert_eq!(removals.permit(&guard).protected, [cluster.kind.clone()].into());
-        let permit = removals.sparing(|id| removals.protects(id, &guard)).permit(&guard);
-        assert_eq!(permit, Permit { deletions: 1, keep: [cluster].into(), ..Permit::default() });
-    }
-
-    #[test]
-    fn removing_an_orphaning_bundle_deletes_nothing() {
-        let before = Identities { orphans: true, ..with_policies(&[("a", Prune::Confirm), ("b", Prune::Delete)]) };
-        let removals = Removals::between(&before, None);
-        assert_eq!((removals.objects.len(), removals.kept.len(), removals.empties), (0, 2, false));
-        let permit = removals.permit(&Guard::default());
-        assert_eq!(permit, Permit { orphan: true, ..Permit::default() });
-        // While the bundle exists, objects that it no longer declares are deleted.
-        let less = Removals::between(&before, Some(&config_maps(&["a"])));
-        assert_eq!((less.objects.len(), less.orphans), (1, false));
-    }
-
-    #[test]
-    fn transferred_objects_are_not_deleted() {
-        let transferred: BTreeMap<String, Vec<Identity>> = [("main/new".to_owned(), vec![config_map("a")])].into();
-        let removals = Removals::with_transfers(&config_maps(&["a", "b"]), None, transferred, BTreeSet::new());
-        assert_eq!((removals.objects, removals.counted, removals.empties), (vec![config_map("b")], 1, false));
-    }
-}
+mod tests;

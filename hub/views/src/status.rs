@@ -26,6 +26,7 @@ pub mod coverage;
 mod deployment;
 mod failing;
 mod freeze;
+mod guard_hold;
 mod hold;
 mod hold_kind;
 mod host_holds;

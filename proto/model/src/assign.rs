@@ -85,11 +85,46 @@ pub struct Permit {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert: Option<Box<RevertPermit>>,
     /// Objects that a rollback has left behind. They stay until their deletion is approved, and are orphaned with the bundle.
+    /// It also holds the entries of [`Self::orphan_object`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub keep: BTreeSet<Identity>,
 }
 
+/// Ends the API group of an entry in [`Permit::keep`] that marks another entry as one to orphan. It is a stored format.
+const ORPHAN_GROUP_SUFFIX: &str = ".orphan.drover.dev";
+
+fn orphan_entry(object: &Identity) -> Identity {
+    let mut entry = object.clone();
+    entry.kind.group.push_str(ORPHAN_GROUP_SUFFIX);
+    entry
+}
+
 impl Permit {
+    /// Has the spoke orphan an obsolete object, although the manifest that it applied does not say `prune: keep`.
+    ///
+    /// Replicas and spokes of 0.5.0 reject a new field, so this adds two entries to [`Self::keep`]: the object, which
+    /// every spoke then leaves in place, and a mark that matches no object.
+    pub fn orphan_object(&mut self, object: &Identity) {
+        self.keep.extend([object.clone(), orphan_entry(object)]);
+    }
+
+    /// Whether the object loses its owner and stays, once it is obsolete.
+    #[must_use]
+    pub fn orphans(&self, object: &Identity) -> bool {
+        self.orphan || self.keep.contains(object) && self.keep.contains(&orphan_entry(object))
+    }
+
+    /// Removes an object from [`Self::keep`], with its mark.
+    pub fn stop_keeping(&mut self, object: &Identity) {
+        self.keep.remove(object);
+        self.keep.remove(&orphan_entry(object));
+    }
+
+    /// The objects among the entries of [`Self::keep`].
+    pub fn kept_objects(keep: &BTreeSet<Identity>) -> impl Iterator<Item = &Identity> {
+        keep.iter().filter(|entry| !entry.kind.group.ends_with(ORPHAN_GROUP_SUFFIX))
+    }
+
     /// Combines two permits, adding up their deletion counts. The terms of a revert and the kept objects stay those of `self`.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {

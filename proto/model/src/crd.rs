@@ -1,14 +1,16 @@
-//! Compares copies of a CustomResourceDefinition, for the spoke, `lint` and `plan`.
+//! Compares copies of a CustomResourceDefinition, for the spoke, the deletion guard, `lint` and `plan`.
 //!
 //! The API server drops a field from every resource once the schema lacks it. Fields are named as by `kubectl explain`,
 //! after their version: `v1.spec.disks.zone`. `v1beta1` is a whole version, and `v1.status.*` the undeclared keys of a map.
 
 use serde_json::Value as Json;
 
-use crate::object;
+use crate::{GroupKind, object};
 
 pub const KIND: &str = "CustomResourceDefinition";
-/// Lists the fields and versions that a copy may take from other bundles' copies. Each covers the fields below it.
+/// The first apply rules under which a spoke leaves a CRD that would lose fields, unless the permit lists [`field_kind`].
+pub const KEPT_FIELDS_RULES: u32 = 9;
+/// Lists the fields and versions that a copy may take from the installed CRD. Each covers the fields below it.
 pub const MAY_DROP: &str = "drover.dev/may-drop";
 
 const PRESERVES_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
@@ -16,65 +18,159 @@ const PRESERVES_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
 const EMBEDDED_RESOURCE: &str = "x-kubernetes-embedded-resource";
 const IMPLICIT_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
-/// The outermost fields and versions of `full` that `copy` lacks, no longer serves, or gives another type.
+/// The protected kind under which a permit allows a bundle's CRDs to lose fields and versions.
+#[must_use]
+pub fn field_kind() -> GroupKind {
+    GroupKind { group: "drover.dev".into(), kind: "CustomResourceField".into() }
+}
+
+/// The parts of a CRD that decide which values its resources can store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Definition {
+    /// The kind of its resources.
+    pub kind: GroupKind,
+    /// `None` if the manifest leaves them as they are, because they are ignored.
+    versions: Option<Vec<Version>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Version {
+    name: String,
+    is_served: bool,
+    schema: Option<Schema>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Schema {
+    /// Empty if any type will do.
+    value_type: Box<str>,
+    preserves_unknown: bool,
+    is_embedded: bool,
+    /// Sorted by name.
+    properties: Box<[(Box<str>, Self)]>,
+    items: Option<Box<Self>>,
+    /// The values of a map.
+    values: Option<Box<Self>>,
+}
+
+impl Definition {
+    #[must_use]
+    pub fn of(manifest: &Json) -> Self {
+        let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
+        let version = |version: &Json| Version {
+            name: text(&version["name"]),
+            is_served: version["served"] == true,
+            schema: Schema::of(&version["schema"]["openAPIV3Schema"]),
+        };
+        let spec = &manifest["spec"];
+        Self {
+            kind: GroupKind { group: text(&spec["group"]), kind: text(&spec["names"]["kind"]) },
+            versions: spec["versions"].as_array().map(|versions| versions.iter().map(version).collect()),
+        }
+    }
+
+    /// The outermost fields and versions that `copy` lacks, no longer serves, or gives another type.
+    #[must_use]
+    pub fn missing_in(&self, copy: &Self) -> Vec<String> {
+        let Some(versions) = &copy.versions else { return Vec::new() };
+        let mut found = Vec::new();
+        for Version { name, is_served, schema } in self.versions.iter().flatten() {
+            match (versions.iter().find(|other| other.name == *name && (other.is_served || !is_served)), schema) {
+                (Some(other), Some(schema)) => schema.walk(name, other.schema.as_ref(), &mut found),
+                (Some(_), None) => {}
+                (None, _) => found.push(name.clone()),
+            }
+        }
+        found
+    }
+
+    /// An estimate of the memory that it takes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let schemas = self.versions.iter().flatten().filter_map(|version| version.schema.as_ref());
+        schemas.map(Schema::count).sum::<usize>() * (size_of::<Schema>() + 64)
+    }
+}
+
+impl Schema {
+    fn of(schema: &Json) -> Option<Self> {
+        if !schema.is_object() && *schema != true {
+            return None;
+        }
+        let properties = schema["properties"].as_object().into_iter().flatten();
+        let mut properties: Box<[(Box<str>, Self)]> =
+            properties.filter_map(|(name, field)| Some((name.as_str().into(), Self::of(field)?))).collect();
+        properties.sort_by(|one, other| one.0.cmp(&other.0));
+        Some(Self {
+            value_type: schema["type"].as_str().unwrap_or_default().into(),
+            preserves_unknown: schema[PRESERVES_UNKNOWN] == true,
+            is_embedded: schema[EMBEDDED_RESOURCE] == true,
+            properties,
+            items: Self::of(&schema["items"]).map(Box::new),
+            values: Self::of(&schema["additionalProperties"]).map(Box::new),
+        })
+    }
+
+    fn property(&self, name: &str) -> Option<&Self> {
+        let position = self.properties.binary_search_by(|(own, _)| (**own).cmp(name)).ok()?;
+        self.properties.get(position).map(|(_, field)| field)
+    }
+
+    fn count(&self) -> usize {
+        let inner = self.items.iter().chain(&self.values).map(|inner| &**inner);
+        1 + self.properties.iter().map(|(_, field)| field).chain(inner).map(Self::count).sum::<usize>()
+    }
+
+    fn walk(&self, path: &str, copy: Option<&Self>, found: &mut Vec<String>) {
+        let accepts_type = |copy: &&Self| {
+            let (own, other) = (&*self.value_type, &*copy.value_type);
+            own == other || other.is_empty() || (own, other) == ("integer", "number")
+        };
+        let Some(copy) = copy.filter(accepts_type) else { return found.push(path.to_owned()) };
+        if self == copy {
+            return;
+        }
+        if self.is_embedded && !copy.is_embedded && path.contains('.') {
+            let is_kept = |name: &str| match copy.property(name) {
+                None => copy.preserves_unknown,
+                Some(field) => name != "metadata" || field.preserves_unknown,
+            };
+            found.extend(IMPLICIT_FIELDS.iter().filter(|name| !is_kept(name)).map(|name| format!("{path}.{name}")));
+        }
+        let has_implicit_fields = !path.contains('.') || self.is_embedded || copy.is_embedded;
+        for (name, field) in &self.properties {
+            if !has_implicit_fields || !IMPLICIT_FIELDS.contains(&&**name) {
+                field.walk(&format!("{path}.{name}"), copy.property(name), found);
+            }
+        }
+        if let Some(items) = &self.items {
+            items.walk(path, copy.items.as_deref(), found);
+        }
+        if self.preserves_unknown && !copy.preserves_unknown {
+            found.push(format!("{path}.*"));
+        } else if let Some(values) = &self.values {
+            values.walk(&format!("{path}.*"), copy.values.as_deref(), found);
+        }
+    }
+}
+
+/// [`Definition::missing_in`] for two manifests.
 #[must_use]
 pub fn missing(full: &Json, copy: &Json) -> Vec<String> {
-    // A manifest whose versions are ignored leaves them as they are.
-    let Some(versions) = copy["spec"]["versions"].as_array() else { return Vec::new() };
-    let mut found = Vec::new();
-    for version in full["spec"]["versions"].as_array().into_iter().flatten() {
-        let name = version["name"].as_str().unwrap_or_default();
-        let is_match = |other: &&Json| other["name"] == name && (other["served"] == true || version["served"] != true);
-        match versions.iter().find(is_match) {
-            Some(other) => walk(name, schema(version), schema(other), &mut found),
-            None => found.push(name.to_owned()),
-        }
-    }
-    found
-}
-
-fn schema(version: &Json) -> &Json {
-    &version["schema"]["openAPIV3Schema"]
-}
-
-fn walk(path: &str, full: &Json, copy: &Json, found: &mut Vec<String>) {
-    if full == copy {
-        return;
-    }
-    let is_widened = copy["type"].is_null() || full["type"] == "integer" && copy["type"] == "number";
-    if copy.is_null() || full["type"] != copy["type"] && !is_widened {
-        return found.push(path.to_owned());
-    }
-    let is_embedded = full[EMBEDDED_RESOURCE] == true;
-    if is_embedded && copy[EMBEDDED_RESOURCE] != true && path.contains('.') {
-        let is_kept = |name: &str| match &copy["properties"][name] {
-            Json::Null => copy[PRESERVES_UNKNOWN] == true,
-            field => name != "metadata" || field[PRESERVES_UNKNOWN] == true,
-        };
-        found.extend(IMPLICIT_FIELDS.iter().filter(|name| !is_kept(name)).map(|name| format!("{path}.{name}")));
-    }
-    let has_implicit_fields = !path.contains('.') || is_embedded || copy[EMBEDDED_RESOURCE] == true;
-    for (name, field) in full["properties"].as_object().into_iter().flatten() {
-        if !has_implicit_fields || !IMPLICIT_FIELDS.contains(&name.as_str()) {
-            walk(&format!("{path}.{name}"), field, &copy["properties"][name], found);
-        }
-    }
-    if full["items"].is_object() {
-        walk(path, &full["items"], &copy["items"], found);
-    }
-    let values = &full["additionalProperties"];
-    if full[PRESERVES_UNKNOWN] == true && copy[PRESERVES_UNKNOWN] != true {
-        found.push(format!("{path}.*"));
-    } else if values.is_object() || *values == true {
-        walk(&format!("{path}.*"), values, &copy["additionalProperties"], found);
-    }
+    Definition::of(full).missing_in(&Definition::of(copy))
 }
 
 /// Whether [`MAY_DROP`] on `copy` covers a result of [`missing`].
 #[must_use]
 pub fn may_drop(copy: &Json, path: &str) -> bool {
-    let listed = object::annotation(copy, MAY_DROP).unwrap_or_default().split(',');
-    listed.filter_map(|entry| path.strip_prefix(entry.trim())).any(|rest| rest.is_empty() || rest.starts_with('.'))
+    covers(object::annotation(copy, MAY_DROP).unwrap_or_default(), path)
+}
+
+/// Like [`may_drop`], for the annotation's value.
+#[must_use]
+pub fn covers(listed: &str, path: &str) -> bool {
+    let mut rests = listed.split(',').filter_map(|entry| path.strip_prefix(entry.trim()));
+    rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 /// Names the first `shown` paths and counts the rest.

@@ -1,4 +1,5 @@
-//! The kinds whose objects stand for machines or data, and are therefore protected like volume claims.
+//! The kinds whose objects stand for machines or data, or take a CRD or Namespace with them, and are therefore protected
+//! like volume claims.
 //!
 //! The table is not part of the default deletion guard, whose value is stored in the log.
 
@@ -19,8 +20,8 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("EKS Anywhere", "anywhere.eks.amazonaws.com", "Cluster"),
     ("k0smotron", "k0smotron.io", "Cluster"),
     ("Karpenter", "karpenter.sh", "NodePool"),
-    ("KubeVirt", "kubevirt.io", "VirtualMachine"),
-    ("KubeVirt", "cdi.kubevirt.io", "DataVolume"),
+    ("KubeVirt", "kubevirt.io", "KubeVirt VirtualMachine"),
+    ("KubeVirt", "cdi.kubevirt.io", "CDI DataVolume"),
     ("Metal3", "metal3.io", "BareMetalHost"),
     ("OpenShift", "machine.openshift.io", "Machine MachineSet"),
     ("Rancher", "provisioning.cattle.io", "Cluster"),
@@ -105,6 +106,31 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("Crossplane", "spanner.gcp.upbound.io", "Database Instance"),
     ("Crossplane", "sql.gcp.upbound.io", "Database DatabaseInstance"),
     ("Crossplane", "storage.gcp.upbound.io", "Bucket"),
+    // Their deletion removes CRDs, and with them all resources
+    ("Crossplane", "apiextensions.crossplane.io", "CompositeResourceDefinition ManagedResourceDefinition"),
+    ("Crossplane", "pkg.crossplane.io", "Configuration ConfigurationRevision Provider ProviderRevision"),
+    ("Gatekeeper", "templates.gatekeeper.sh", "ConstraintTemplate"),
+    ("Kratix", "platform.kratix.io", "Promise PromiseRelease"),
+    ("kro", "kro.run", "ResourceGraphDefinition"),
+    ("KubeVirt", "hco.kubevirt.io", "HyperConverged"),
+    ("OLM", "olm.operatorframework.io", "ClusterExtension ClusterExtensionRevision"),
+    ("Tekton", "operator.tekton.dev", "TektonConfig TektonPipeline TektonTrigger"),
+    // Their deletion removes namespaces, or whole clusters
+    ("Accurate", "accurate.cybozu.com", "SubNamespace"),
+    ("Capsule", "capsule.clastix.io", "Tenant"),
+    ("Gardener", "core.gardener.cloud", "Project Shoot"),
+    ("Hive", "hive.openshift.io", "ClusterClaim ClusterDeployment ClusterPool MachinePool"),
+    ("HNC", "hnc.x-k8s.io", "SubnamespaceAnchor"),
+    ("HyperShift", "hypershift.openshift.io", "HostedCluster NodePool"),
+    ("Kamaji", "kamaji.clastix.io", "TenantControlPlane"),
+    ("Kargo", "kargo.akuity.io", "Project"),
+    ("kcp", "tenancy.kcp.io", "Workspace"),
+    ("kiosk", "tenancy.kiosk.sh", "Account Space"),
+    ("Kubeflow", "kubeflow.org", "Profile"),
+    ("KubeSphere", "tenant.kubesphere.io", "Workspace WorkspaceTemplate"),
+    ("Open Cluster Management", "cluster.open-cluster-management.io", "ManagedCluster"),
+    ("OpenShift", "project.openshift.io", "Project ProjectRequest"),
+    ("Rancher", "management.cattle.io", "Cluster Project"),
 ];
 
 #[must_use]
@@ -116,6 +142,12 @@ pub fn stands_for_machines_or_data(kind: &GroupKind) -> bool {
         ALL_BUT_TEMPLATES => !kind.kind.ends_with("Template"),
         listed => listed.split(' ').any(|known| known.eq_ignore_ascii_case(&kind.kind)),
     })
+}
+
+/// Whether an operator defines the kind. It may have made such an object the owner of a CRD or Namespace.
+#[must_use]
+pub fn is_custom(kind: &GroupKind) -> bool {
+    kind.group.contains('.') && !kind.group.ends_with(".k8s.io")
 }
 
 /// The kinds that the table lists by name.

@@ -140,7 +140,7 @@ impl Settings {
 
 /// The newest apply rules that this build supports. Raise it for every setting or annotation that older spokes would reject or
 /// ignore, and require the new version only of variants that use the feature. `docs/upgrading.md` lists the versions.
-pub const APPLY_RULES: u32 = 8;
+pub const APPLY_RULES: u32 = 9;
 /// The first apply rules with [`Settings::runs_post_hooks_after_apply`].
 pub const POST_HOOKS_RULES: u32 = 8;
 /// The first apply rules with [`Settings::restarts_on_any_change`] and [`Settings::replaces_stuck_pods`].

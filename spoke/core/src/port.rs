@@ -126,6 +126,7 @@ pub struct PageQuery {
     pub fields: BTreeMap<String, String>,
     /// The token from the previous page.
     pub page: Option<String>,
+    pub needs_only_metadata: bool,
 }
 
 /// It has no `Debug`, because the patch may have a Secret's values.
@@ -247,7 +248,14 @@ pub trait Cluster: LedgerStorage {
     /// Like [`Op::ListPage`] in all namespaces, but the items may have only metadata. The limit is a hint.
     fn list_metadata(&self, kind: Kind, _limit: usize, page: Option<String>) -> ClusterFuture<'_, Outcome> {
         let (labels, fields) = Default::default();
-        self.execute(Op::ListPage(PageQuery { kind, namespace: String::new(), labels, fields, page }))
+        self.execute(Op::ListPage(PageQuery {
+            kind,
+            namespace: String::new(),
+            labels,
+            fields,
+            page,
+            needs_only_metadata: true,
+        }))
     }
 
     /// The object as it would be after a JSON merge patch, with defaults and admission.

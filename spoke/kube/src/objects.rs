@@ -238,12 +238,13 @@ impl Inner {
     }
 
     async fn list_page(&self, api: &Api, query: &PageQuery) -> Result<Outcome, Failure> {
-        let PageQuery { kind, namespace, labels, fields, page } = query;
+        let PageQuery { kind, namespace, labels, fields, page, needs_only_metadata } = query;
         let resource = self.discovery.find(&self.api, kind).await?;
         let page = page.as_ref().map(|token| format!("&continue={}", escaped(token))).unwrap_or_default();
         let (labels, fields) = (selector("labelSelector", labels), selector("fieldSelector", fields));
         let path = format!("{}?limit={}{labels}{fields}{page}", resource.path(namespace, ""), limits::POD_PAGE_OBJECTS);
-        let listed = api.call(Call::get(path)).await;
+        let call = Call::get(path);
+        let listed = api.call(if *needs_only_metadata { Call { accept: METADATA_LIST, ..call } } else { call }).await;
         let listed = listed.map_err(|error| self.failed(error, &resource.collection("list", namespace), &resource))?;
         Ok(into_page(&resource, listed))
     }

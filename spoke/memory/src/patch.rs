@@ -83,6 +83,7 @@ impl State {
         after: Option<&str>,
     ) -> Result<Outcome, Failure> {
         let (items, next) = self.list_page(&PageQuery {
+            needs_only_metadata: false,
             kind: Kind { kind: proto_model::GroupKind::of("v1", "Pod"), version: "v1".into() },
             namespace: namespace.into(),
             labels: labels.clone(),
@@ -94,7 +95,7 @@ impl State {
 
     /// Returns a page and the token of the next, which is the name of the last object before it.
     pub(crate) fn list_page(&mut self, query: &PageQuery) -> Result<(Vec<Json>, Option<String>), Failure> {
-        let PageQuery { kind: Kind { kind, .. }, namespace, labels, fields, page } = query;
+        let PageQuery { kind: Kind { kind, .. }, namespace, labels, fields, page, .. } = query;
         self.check_faults(
             Verb::List,
             &Identity { kind: kind.clone(), namespace: namespace.clone(), name: String::new() },

@@ -44,7 +44,7 @@ impl World {
             let prune = if rng.chance(30) { rng.pick(&prunes).copied().unwrap_or_default() } else { Prune::Delete };
             (Identity { kind, namespace: "shop".into(), name: format!("object-{n}") }, prune)
         });
-        let objects = Identities { objects: objects.collect(), orphans: rng.chance(100) };
+        let objects = Identities { objects: objects.collect(), orphans: rng.chance(100), ..Identities::default() };
         let variant = Digest::of(format!("{objects:?}").as_bytes());
         // Some bodies are missing.
         if rng.chance(980) {

@@ -210,6 +210,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
         clusters: hold.clusters,
         objects: hold.objects,
         empties: hold.empties,
+        limits: hold.limits,
     };
     document::Plan {
         against,

@@ -204,11 +204,12 @@ fn describe_crd(crd: &SharedCrd) -> String {
 }
 
 fn describe_hold(hold: &GuardHold) -> String {
-    let GuardHold { bundle, clusters: names, objects, empties } = hold;
-    let all = if *empties { " (all of its objects)" } else { "" };
-    let (objects, names) = (count(*objects as u64, "object"), clusters(names));
-    format!(
-        "{bundle} would delete {objects}{all} in {names}; this needs `drover rollout approve {bundle} \
-         --deletions`"
-    )
+    let GuardHold { bundle, clusters: names, objects, empties, limits } = hold;
+    let loss = match *objects as u64 {
+        0 => "remove CRD fields".to_owned(),
+        objects if *empties => format!("delete {} (all of its objects)", count(objects, "object")),
+        objects => format!("delete {}", count(objects, "object")),
+    };
+    let (names, limits) = (clusters(names), limits.join("; "));
+    format!("{bundle} would {loss} in {names}; {limits}; this needs `drover rollout approve {bundle} --deletions`")
 }

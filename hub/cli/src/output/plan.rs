@@ -169,6 +169,8 @@ pub struct GuardHold {
     pub objects: usize,
     /// Whether all of the bundle's objects would be deleted.
     pub empties: bool,
+    /// A sentence for each limit that the change exceeds, with what counts towards it.
+    pub limits: Vec<String>,
 }
 
 /// A bundle that would not be updated because of a defect.

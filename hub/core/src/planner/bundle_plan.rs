@@ -7,6 +7,7 @@ use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use hub_desired::removals::Removals;
 use hub_desired::source::catalog::Guard;
+use proto_model::protected_kinds::is_custom;
 use proto_model::{Identity, Permit};
 use roaring::RoaringBitmap;
 
@@ -56,7 +57,7 @@ pub(super) struct BundlePlan<'a> {
     pub(super) requested: BTreeMap<Route, RoaringBitmap>,
     /// The removals of the off-goal clusters that have any.
     pub(super) removals: BTreeMap<u32, Arc<Removals>>,
-    /// What earlier rollbacks have left in off-goal clusters.
+    /// What earlier rollbacks have left in off-goal clusters, and what their spokes must be told to orphan.
     kept: BTreeMap<u32, BTreeSet<Identity>>,
     /// Clusters whose window is open. A bundle that is pulled along ignores its own window there.
     pub(super) in_window: RoaringBitmap,
@@ -135,6 +136,12 @@ impl<'a> BundlePlan<'a> {
         let available = self.available();
         guard::spare_in_rollback(fleet, facts, (self.name, bundle), hub, &mut self.removals);
         self.kept = guard::still_kept(fleet, facts, bundle, &self.members.off_goal);
+        for (cluster, removals) in &self.removals {
+            let entries = guard::orphan_entries(fleet, facts, bundle, *cluster, removals);
+            if !entries.is_empty() {
+                self.kept.entry(*cluster).or_default().extend(entries);
+            }
+        }
         let mut removals = self.removals.clone();
         removals.retain(|cluster, _| available.contains(*cluster));
         let mut held: RoaringBitmap =
@@ -269,7 +276,7 @@ impl<'a> BundlePlan<'a> {
     /// Whether a change to another bundle, or a body that arrives, could change this plan.
     pub(super) fn depends_on_others(&self) -> bool {
         let is_open = |removals: &Removals| {
-            !removals.transferred.is_empty() || removals.counted > 0 && self.bundle.is_rolling_back()
+            !removals.transferred.is_empty() || removals.may_delete_wanted() && self.bundle.is_rolling_back()
         };
         let waits = |(cluster, removals): (&u32, &Arc<Removals>)| is_open(removals) && !self.moves_in(*cluster);
         let reasons =
@@ -359,6 +366,12 @@ impl<'a> BundlePlan<'a> {
         for (cluster, removals) in self.moving_removals().filter(|(cluster, _)| clusters.contains(*cluster)) {
             let mut permit = removals.permit(hub);
             permit.protected.extend(removals.permit(self.bundle.deletions.guard()).protected);
+            if guard::is_approved(self.bundle, cluster) {
+                // The spoke may find that such an object owns a CRD or Namespace.
+                permit
+                    .protected
+                    .extend(removals.objects.iter().map(|id| &id.kind).filter(|kind| is_custom(kind)).cloned());
+            }
             permit.keep.extend(kept.remove(&cluster).unwrap_or_default());
             if permit != Permit::default() {
                 moves.permits.push((cluster, permit, removals.counted));

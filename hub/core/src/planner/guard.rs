@@ -4,6 +4,8 @@
 //! the check. If a body is missing, nothing moves. The check runs before every proposal, and in tests and the
 //! simulation.
 
+mod explain;
+mod in_cluster;
 mod possible_transfer;
 mod queued_transfers;
 mod removal_cache;
@@ -13,9 +15,11 @@ mod undeclared;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use explain::{FleetDeletions, exceeded_limits};
 use hub_desired::goal::Pair;
 use hub_desired::removals::{BundleGuard, Identities, Removals, UnapprovedMove};
 use hub_desired::source::catalog::Guard;
+pub(super) use in_cluster::orphan_entries;
 pub(crate) use possible_transfer::possible_transfers;
 pub use possible_transfer::{PossibleTransfer, awaited_rendering, find_possible_transfer};
 use proto_model::ansible::Backend;
@@ -27,15 +31,15 @@ pub(crate) use removal_cache::have_new_owners;
 pub(super) use sparing::{spare_in_rollback, still_kept};
 pub use undeclared::keeps_assignment;
 
-use crate::limits;
 use crate::state::command::BundleMoves;
 use crate::state::{Bundle, ClusterId, Fleet, GuardWindow, PairId};
 pub use crate::state::{held, held_digest};
 
-/// Identifies the kinds, namespaces and names of a variant's objects. A move between equal sets removes nothing.
+/// Identifies the kinds, namespaces and names of a variant's objects, and its CRDs. A move between equal sets removes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObjectSet {
     digest: Digest,
+    crds: Digest,
     objects: u64,
 }
 
@@ -43,7 +47,16 @@ impl ObjectSet {
     #[must_use]
     pub fn of(identities: &Identities) -> Self {
         let parts = identities.objects.keys().flat_map(|id| [&id.kind.group, &id.kind.kind, &id.namespace, &id.name]);
-        Self { digest: Digest::of_parts(parts.map(String::as_bytes)), objects: identities.objects.len() as u64 }
+        Self {
+            digest: Digest::of_parts(parts.map(String::as_bytes)),
+            crds: Digest::of_parts(identities.crds.values().map(|crd| crd.digest.0.as_slice())),
+            objects: identities.objects.len() as u64,
+        }
+    }
+
+    /// Identifies only the kinds, namespaces and names.
+    pub(super) fn names(self) -> Digest {
+        self.digest
     }
 }
 
@@ -145,10 +158,10 @@ pub fn is_approved(bundle: &Bundle, cluster: ClusterId) -> bool {
     bundle.deletions.approved().get(&cluster).is_some_and(|goal| *goal == bundle.goal().get(&cluster).copied())
 }
 
-/// Whether a move deletes nothing that either guard counts or protects, and neither orphans nor transfers objects.
+/// Whether a move deletes nothing that either guard protects or that may be wanted, and neither orphans nor transfers objects.
 pub(super) fn is_harmless(removals: &Removals, guards: [&Guard; 2]) -> bool {
     let is_guarded =
-        removals.counted > 0 || removals.empties || guards.iter().any(|guard| removals.is_protected(guard));
+        removals.may_delete_wanted() || removals.empties || guards.iter().any(|guard| removals.is_protected(guard));
     !is_guarded && removals.surviving() == 0
 }
 
@@ -165,18 +178,20 @@ pub(super) fn guarded(
         removals,
         recently_deleted: bundle.deletions.recently_deleted(cluster, window),
     });
-    let guard = BundleGuard {
+    bundle_guard(bundle, hub, window).held(&moves.collect::<Vec<_>>())
+}
+
+fn bundle_guard<'a>(bundle: &'a Bundle, hub: &'a Guard, window: GuardWindow) -> BundleGuard<'a> {
+    BundleGuard {
         own: bundle.deletions.guard(),
         hub,
         clusters: bundle.assigned().len() as u64,
         recently_emptied: bundle.deletions.recently_emptied(window),
         is_rolling_back: bundle.is_rolling_back(),
-    };
-    guard.held(&moves.collect::<Vec<_>>())
+    }
 }
 
-/// The number of objects that may be deleted fleet-wide within the guard's time window: the hub guard's share of all
-/// objects, with a minimum per cluster.
+/// The number of objects that may be deleted fleet-wide within the guard's time window.
 pub(super) fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &dyn Facts) -> u64 {
     let mut total = 0;
     let mut clusters = BTreeSet::new();
@@ -191,18 +206,16 @@ pub(super) fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &dyn Facts) -> 
             total += count * objects.map_or(0, |one| one.objects.len() as u64);
         }
     }
-    hub.deletions_allowed(total).max(limits::GUARD_FLOOR_OBJECTS * clusters.len() as u64)
+    hub_desired::removals::fleet_allowance(hub, total, clusters.len() as u64)
 }
 
 /// The number of unapproved deletions fleet-wide within the guard's time window.
 pub(super) fn fleet_recently_deleted(fleet: &Fleet) -> u64 {
-    let window = fleet.guard_window();
-    let bundles = fleet.bundles().values();
-    bundles
-        .flat_map(|bundle| {
-            bundle.deletions.deleted().keys().map(|cluster| bundle.deletions.recently_deleted(*cluster, window))
-        })
-        .sum()
+    fleet.bundles().values().map(|bundle| recently_deleted(bundle, fleet.guard_window())).sum()
+}
+
+fn recently_deleted(bundle: &Bundle, window: GuardWindow) -> u64 {
+    bundle.deletions.deleted().keys().map(|cluster| bundle.deletions.recently_deleted(*cluster, window)).sum()
 }
 
 /// An invalid move, which indicates a bug in the planner. Clusters are identified by number.

@@ -26,7 +26,7 @@ pub(super) struct MovedRelease<'a> {
 
 /// Usually there are none, and no bundle needs a closer look.
 pub(super) fn with_moved_objects<'a>(fleet: &'a Fleet, facts: &dyn Facts) -> Vec<MovedRelease<'a>> {
-    let objects = |pair: Option<&PairId>| facts.object_set(&fleet.pair_of(pair.copied())?.variant);
+    let objects = |pair: Option<&PairId>| Some(facts.object_set(&fleet.pair_of(pair.copied())?.variant)?.names());
     let mut found = Vec::new();
     for (name, bundle) in fleet.bundles() {
         let Some(withdrawal) = bundle.proofs.withdrawal() else { continue };

@@ -34,6 +34,7 @@ mod proposal_queue;
 mod receipts;
 mod recovery;
 mod rollout;
+mod skipped_releases;
 mod suspend_and_remove;
 mod unproven;
 mod version_skew;

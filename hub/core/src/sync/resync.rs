@@ -83,7 +83,7 @@ pub fn compare(
             Entry::Remove(permit) => ResyncedBundle { bundle, run: None, permit, objects: None },
             Entry::Run(run) => {
                 let pair = Pair { variant: run.variant, variables: add(&mut tables, run.variables.encode()) };
-                let mut all = Identities { objects, orphans };
+                let mut all = Identities { objects, orphans, ..Identities::default() };
                 if let Some(before) =
                     fleet.lost().get(&pair).and_then(|reported| bodies.reported_identities(reported.as_ref()?))
                 {

@@ -1,5 +1,5 @@
 //! Finds the entries of declarations that name a kind and can match nothing, for `lint` and `plan`. They are notes,
-//! because another source or a later commit may bring the kind.
+//! because another source or a later commit may bring the kind. Also notes the limits of a guard that have no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +24,12 @@ pub fn unmatched_kinds(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMet
                 let message = format!("{text:?} in protectedKinds protects nothing: {}", known.explain(text));
                 notes.push(item.defect("spec.guard.protectedKinds", message));
             }
+        }
+    }
+    for item in catalog.policies.values() {
+        for (field, effect) in item.spec.guard.looser_fields() {
+            let message = format!("{field}: {effect}, and a policy can only tighten the guard");
+            notes.push(item.defect(&format!("spec.guard.{field}"), message));
         }
     }
     for item in catalog.sources.values() {

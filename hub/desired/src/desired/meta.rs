@@ -2,6 +2,7 @@
 //! bodies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use proto_model::annotations::Prune;
 use proto_model::ansible::file::Part;
@@ -18,7 +19,7 @@ use proto_model::{
 use proto_sops::EncryptedFile;
 use serde_json::{Value as Json, json};
 
-use crate::removals::Identities;
+use crate::removals::{Crd, Identities};
 use crate::source::encrypted::MERGE_KEY_RULES;
 use crate::source::kind_scope;
 
@@ -27,6 +28,8 @@ pub struct VariantMeta {
     /// The variables that the bundle binds.
     pub binds: BTreeMap<String, Binds>,
     pub on_removal: OnRemoval,
+    /// The bundle's default namespace.
+    pub namespace: Option<String>,
     /// Bundles that must be ready first.
     pub depends_on: Vec<Dependency>,
     /// The apply rules that a spoke must support.
@@ -61,6 +64,8 @@ pub struct ObjectMeta {
     /// Whether it depends on values that the hub decrypted.
     pub has_decrypted_values: bool,
     pub has_upgrade_path: bool,
+    /// Set for a CRD.
+    pub crd: Option<Arc<Crd>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,6 +103,7 @@ impl VariantMeta {
             apply_rules: required.fold(settings.apply_rules, u32::max),
             binds: settings.binds.clone(),
             on_removal: settings.on_removal,
+            namespace: settings.namespace.clone(),
             depends_on: settings.depends_on.clone(),
             objects,
             ansible: settings.ansible.clone(),
@@ -147,11 +153,18 @@ impl VariantMeta {
         // Dropping a file changes no host by itself. Only the removal playbook takes something away.
         if let Some(playbooks) = &self.ansible {
             let objects = [(playbook_identity(playbooks), Prune::default())].into();
-            return Ok(Identities { objects, orphans: playbooks.removal.is_none() });
+            return Ok(Identities { objects, orphans: playbooks.removal.is_none(), ..Identities::default() });
         }
-        let prunes = self.objects.iter().map(|object| object.policy.prune);
-        let objects = self.identities(variables)?.into_iter().zip(prunes).collect();
-        Ok(Identities { objects, orphans: self.on_removal == OnRemoval::Orphan })
+        let mut all = Identities {
+            orphans: self.on_removal == OnRemoval::Orphan,
+            namespace: self.namespace.clone(),
+            ..Identities::default()
+        };
+        let identities = self.identities(variables)?;
+        let crds = identities.iter().zip(&self.objects);
+        all.crds = crds.filter_map(|(id, object)| object.crd.clone().map(|crd| (id.clone(), crd))).collect();
+        all.objects = identities.into_iter().zip(self.objects.iter().map(|object| object.policy.prune)).collect();
+        Ok(all)
     }
 
     /// A digest of each object together with the values that it uses. It is the same in whichever bundle the object is.
@@ -202,7 +215,9 @@ impl ObjectMeta {
             && Part::decode(&object.body).is_ok_and(|part| EncryptedFile::json_has_merge_keys(&part.bytes));
         let uses = bind::uses(&manifest, &settings.binds)?.into_iter().collect();
         let has_decrypted_values = decrypted::is_marked(&manifest);
+        let is_crd = identity.kind.is("apiextensions.k8s.io", proto_model::crd::KIND);
         Ok(Self {
+            crd: is_crd.then(|| Arc::new(Crd::of(digest, &manifest))),
             digest,
             identity,
             api_version,

@@ -2,10 +2,13 @@
 //! (`Fleet::lost`).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use proto_model::Identity;
 use proto_model::annotations::Prune;
+use proto_model::crd::{self, Definition};
+use proto_model::{Digest, Identity, object};
 use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 
 /// The objects that a pair deploys to a cluster, after variables are substituted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,6 +17,41 @@ pub struct Identities {
     pub objects: BTreeMap<Identity, Prune>,
     /// Whether the objects are orphaned, not deleted, when the bundle is removed.
     pub orphans: bool,
+    /// The bundle's default namespace. A spoke's report has neither this nor the CRDs.
+    pub namespace: Option<String>,
+    pub crds: BTreeMap<Identity, Arc<Crd>>,
+}
+
+/// What the guard needs of a CRD's manifest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Crd {
+    pub digest: Digest,
+    pub definition: Definition,
+    /// The value of [`crd::MAY_DROP`].
+    may_drop: String,
+    is_create_only: bool,
+}
+
+impl Crd {
+    #[must_use]
+    pub fn of(digest: Digest, manifest: &Json) -> Self {
+        Self {
+            digest,
+            definition: Definition::of(manifest),
+            may_drop: object::annotation(manifest, crd::MAY_DROP).unwrap_or_default().to_owned(),
+            is_create_only: proto_model::ObjectPolicy::read_live(manifest).create_only,
+        }
+    }
+
+    /// The fields and versions that an update to `next` removes without Git naming them.
+    pub(super) fn dropped_by(&self, next: &Self) -> Vec<String> {
+        if self.digest == next.digest || next.is_create_only {
+            return Vec::new();
+        }
+        let mut dropped = self.definition.missing_in(&next.definition);
+        dropped.retain(|path| !crd::covers(&next.may_drop, path));
+        dropped
+    }
 }
 
 /// The JSON form in the body store.
@@ -36,7 +74,16 @@ impl Identities {
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let Stored { orphans, objects } = serde_json::from_slice(bytes).ok()?;
-        Some(Self { objects: objects.into_iter().collect(), orphans })
+        Some(Self { objects: objects.into_iter().collect(), orphans, ..Self::default() })
+    }
+
+    /// Whether these objects need a Namespace or CRD that `earlier` declared.
+    pub(super) fn need(&self, shared: &Identity, earlier: &Self) -> bool {
+        if shared.kind.is("", "Namespace") {
+            return self.namespace.as_ref() == Some(&shared.name)
+                || self.objects.keys().any(|object| object.namespace == shared.name);
+        }
+        earlier.crds.get(shared).is_some_and(|crd| self.objects.keys().any(|object| object.kind == crd.definition.kind))
     }
 
     /// Merges the list that another cluster reported for the same content. The result is the union, and an object with
@@ -55,6 +102,6 @@ impl Identities {
 impl FromIterator<Identity> for Identities {
     /// Gives every object the default prune policy.
     fn from_iter<T: IntoIterator<Item = Identity>>(all: T) -> Self {
-        Self { objects: all.into_iter().map(|one| (one, Prune::default())).collect(), orphans: false }
+        Self { objects: all.into_iter().map(|one| (one, Prune::default())).collect(), ..Self::default() }
     }
 }

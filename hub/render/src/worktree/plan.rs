@@ -4,6 +4,7 @@ mod alike;
 mod canaries;
 mod encrypted;
 mod fold;
+mod holds;
 pub mod live;
 mod owners;
 mod removed_services;
@@ -15,8 +16,8 @@ use std::sync::Arc;
 
 use hub_desired::desired::PairContent;
 use hub_desired::goal::{UnrenderedGap, withheld};
-use hub_desired::removals::{BundleGuard, Identities, Removals, UnapprovedMove};
-use hub_desired::source::catalog::{Defect, Guard};
+use hub_desired::removals::{Identities, Removals};
+use hub_desired::source::catalog::Defect;
 use proto_model::annotations::Prune;
 use proto_model::difference::{self, Field};
 use proto_model::object::identity;
@@ -27,6 +28,8 @@ use super::Worktree;
 pub use super::shared_crds::{CrdDifference, CrdDifferences, CrdEffect};
 pub use encrypted::EncryptedChange;
 use fold::Folds;
+pub use holds::GuardHold;
+use holds::Holds;
 use owners::Owners;
 use transfers::Transfers;
 
@@ -116,18 +119,6 @@ impl ObjectChange {
     }
 }
 
-/// Deletions that would need an operator's approval.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GuardHold {
-    /// The bundle's full name.
-    pub bundle: String,
-    pub clusters: Vec<String>,
-    /// The largest number of objects deleted from one of the clusters.
-    pub objects: usize,
-    /// Whether the clusters would lose all objects of the bundle.
-    pub empties: bool,
-}
-
 /// The effect of `after` on a fleet that has fully applied `before`.
 #[must_use]
 pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
@@ -146,6 +137,7 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
     let (old_owners, new_owners) = (Owners::of(before), Owners::of(after));
     let bundles: BTreeSet<&String> = before.goals.bundles.keys().chain(after.goals.bundles.keys()).collect();
     let gap = after.goals.gap(&after.catalog, &after.clusters);
+    let mut holds = Holds::default();
     for bundle in bundles {
         // Held bundles do not change.
         if !after.goals.held.contains_key(bundle) && !after.goals.awaited.contains_key(bundle) {
@@ -159,7 +151,7 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
                 old_owners: &old_owners,
                 new_owners: &new_owners,
             };
-            compare.run(&mut plan.changes, &mut plan.holds);
+            compare.run(&mut plan.changes, &mut holds);
             let is_changed = plan.changes.last().is_some_and(|change| change.bundle == *bundle);
             let known = if is_changed { Vec::new() } else { before.window_notes(bundle) };
             let is_new = |note: &Defect| known.iter().all(|old| old.message != note.message);
@@ -169,6 +161,7 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
             plan.encrypted.extend(encrypted::changes(before, after, bundle));
         }
     }
+    plan.holds = holds.finish(before);
     plan.notes.extend(removed_services::notes(before, after, &plan.changes));
     plan
 }
@@ -204,7 +197,7 @@ struct BundleComparison<'a> {
 }
 
 impl<'a> BundleComparison<'a> {
-    fn run(&self, changes: &mut Vec<Change>, holds: &mut Vec<GuardHold>) {
+    fn run(&self, changes: &mut Vec<Change>, holds: &mut Holds) {
         let [old, new] = [self.before, self.after].map(|tree| tree.goals.bundles.get(self.bundle));
         if old.zip(new).is_some_and(|(old, new)| Arc::ptr_eq(old, new)) {
             return;
@@ -266,7 +259,7 @@ impl<'a> BundleComparison<'a> {
         }
         found.sort_by(|a, b| (b.clusters.len(), &a.clusters).cmp(&(a.clusters.len(), &b.clusters)));
         changes.extend(found);
-        holds.extend(self.guard_holds(&losses));
+        holds.add(self, &losses);
     }
 
     /// With the values of Secrets.
@@ -345,44 +338,6 @@ impl<'a> BundleComparison<'a> {
             rendered.meta.removals(&content.variables).ok()
         });
         known.unwrap_or_default()
-    }
-
-    /// The deletions that the guard would hold. Like the hub, this uses the guard settings from before the change.
-    fn guard_holds(&self, losses: &BTreeMap<&'a str, Arc<Removals>>) -> Vec<GuardHold> {
-        let Some(goal) = self.before.goals.bundles.get(self.bundle) else { return Vec::new() };
-        let numbers: BTreeMap<&str, u32> =
-            self.before.clusters.iter().map(|entry| (&*entry.name, entry.number)).collect();
-        let by_number: BTreeMap<u32, (&str, &Arc<Removals>)> =
-            losses.iter().filter_map(|(name, loss)| Some((*numbers.get(name)?, (*name, loss)))).collect();
-        let moves =
-            by_number.iter().map(|(&cluster, (_, removals))| UnapprovedMove { cluster, removals, recently_deleted: 0 });
-        let guard = BundleGuard {
-            own: &goal.guard,
-            hub: &Guard::default(),
-            clusters: goal.clusters().len(),
-            recently_emptied: 0,
-            is_rolling_back: false,
-        };
-        let mut held = guard.held(&moves.collect::<Vec<_>>());
-        if let Some(gap) = self.gap {
-            let open = self.after.clusters.iter().filter(|entry| gap.clusters.contains(entry.number));
-            let losing = open.filter(|entry| losses.get(&*entry.name).is_some_and(|loss| loss.counted > 0));
-            held.extend(losing.filter_map(|entry| numbers.get(&*entry.name)));
-        }
-        let held = held.iter().filter_map(|number| by_number.get(number));
-        let mut by_kind: BTreeMap<bool, GuardHold> = BTreeMap::new();
-        for (name, loss) in held {
-            let bundle = self.bundle.to_owned();
-            let hold = by_kind.entry(loss.empties).or_insert_with(|| GuardHold {
-                bundle,
-                clusters: Vec::new(),
-                objects: 0,
-                empties: loss.empties,
-            });
-            hold.clusters.push((*name).to_owned());
-            hold.objects = hold.objects.max(loss.objects.len());
-        }
-        by_kind.into_values().collect()
     }
 }
 

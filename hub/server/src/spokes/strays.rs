@@ -72,8 +72,10 @@ fn has_defect(server: &SpokeServer, fleet: &Fleet, bundle: &str) -> bool {
 }
 
 async fn store_bodies(server: &SpokeServer, strays: &Strays) -> Result<(), String> {
-    let (objects, table) =
-        (Identities { objects: strays.objects.clone(), orphans: false }.encode(), Variables::default().encode());
+    let (objects, table) = (
+        Identities { objects: strays.objects.clone(), ..Identities::default() }.encode(),
+        Variables::default().encode(),
+    );
     let (digests, bodies) = ([Digest::of(&objects), Digest::of(&table)], Arc::clone(&server.bodies));
     let stored = spawn_blocking(move || {
         bodies.put_local(&[(digests[0], Kind::Identities, &objects), (digests[1], Kind::Variables, &table)])

@@ -246,7 +246,8 @@ impl BodyCache {
             let bodies = variant.objects.iter().map(|one| Object::from_body(self.get(one)?).ok());
             let objects = bodies.collect::<Option<Vec<Object>>>()?;
             let meta = VariantMeta::of(&variant.settings, &objects).ok()?;
-            let bytes = meta.objects.iter().map(|one| 256 + one.uses.len() * 128).sum::<usize>();
+            let crds = meta.objects.iter().filter_map(|one| one.crd.as_ref()).map(|crd| crd.definition.bytes());
+            let bytes = meta.objects.iter().map(|one| 256 + one.uses.len() * 128).chain(crds).sum::<usize>();
             Some((Arc::new(meta), bytes))
         })
     }

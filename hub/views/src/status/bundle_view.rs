@@ -102,7 +102,12 @@ impl ClusterBundle<'_> {
             newest_commit: None,
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
-            kept_objects: bundle.deletable_kept(number).into_iter().flatten().map(ToString::to_string).collect(),
+            kept_objects: bundle
+                .deletable_kept(number)
+                .into_iter()
+                .flat_map(proto_model::Permit::kept_objects)
+                .map(ToString::to_string)
+                .collect(),
             may_be_rolled_back: assigned != goal
                 && bundle.rollout.is_some()
                 && (bundle.proofs.gone_back().contains(number) || assigned.is_some() && bundle.may_be_rolled_back()),

@@ -6,25 +6,25 @@
 use std::sync::Arc;
 
 use hub_core::planner::decision::Reason;
-use hub_core::planner::guard::{self, PossibleTransfer};
+use hub_core::planner::guard;
 use hub_core::planner::holds::Decision;
 use hub_core::planner::waits::{self, IncomingWait, OutgoingWait};
 use hub_core::state::command::Quarantine;
 use hub_core::state::{Bundle, Cluster, Fleet, Leaving};
 use hub_core::sync::blocker;
 use hub_desired::feature::Feature;
-use hub_desired::goal::{Goal, UnrenderedGap, withheld};
+use hub_desired::goal::{Goal, withheld};
 use proto_model::plural::counted;
 use proto_model::report::{ObjectProblem, ProblemReason};
 use proto_model::{Health, Sync, time};
 
 use super::bundle_view::BundleView;
-use super::hold_kind::{Hold, HoldKind, OBJECTS_SHOWN, hold, hold_with};
-use super::host_holds;
+use super::hold_kind::{Hold, HoldKind, hold, hold_with};
 use super::message::{Message, advice};
 use super::replica::{Connection, ConnectionState, Defect, Nack, StatusSource};
 use super::rollout_holds::{RolloutHolds, pinned_hold};
 use super::target::ClusterBundle;
+use super::{guard_hold, host_holds};
 
 impl ClusterBundle<'_> {
     /// `None` if the bundle neither targets the cluster nor is deployed there.
@@ -210,7 +210,7 @@ fn describe(
     let number = target.record.number;
     match reason {
         Reason::Recovery | Reason::Unpromoted => of_recovery(fleet, target),
-        Reason::Guard => of_held_deletions(fleet, replica, target),
+        Reason::Guard => guard_hold::of(fleet, replica, holds, target),
         Reason::Rendering | Reason::LateCheck | Reason::ClusterValue => of_withheld(fleet, replica, target, view),
         Reason::Relabelled => of_state(target, view).or_else(|| of_defect(target)).or_else(|| Some(of_relabel(target))),
         Reason::WrongBackend => host_holds::of_backend(fleet, replica, target),
@@ -281,11 +281,6 @@ fn of_gate(
 /// A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is the real cause.
 fn is_handed_over(view: &BundleView, reason: Reason) -> bool {
     view.goal_variant.is_none() && !matches!(reason, Reason::Withdrawn | Reason::Stopped | Reason::Paused)
-}
-
-fn of_held_deletions(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
-    let held = target.bundle.deletions.held().get(&target.record.number)?;
-    Some(of_guard(fleet, replica, target, held.since_unix_millis))
 }
 
 fn of_relabel(target: &ClusterBundle<'_>) -> Hold {
@@ -711,100 +706,4 @@ fn of_incoming_transfer(
     ))
     .advise(holds.next_step(replica, target, old_owner));
     Some(Hold { bundle: Some(old_owner.to_owned()), ..hold(HoldKind::Owner, None, message) })
-}
-
-fn of_guard(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>, since: u64) -> Hold {
-    let (bundle, number) = (target.bundle, target.record.number);
-    let removals = guard::removals_for(fleet, (target.name, bundle), number, replica).unwrap_or_default();
-    let total = removals.objects.len() as u64;
-    let all = if removals.objects.iter().any(|object| object.kind.group == proto_model::ansible::GROUP) {
-        ", which runs the bundle's removal playbook"
-    } else if fleet.delivery().is_stray(bundle, number) {
-        ", which the spoke found although the bundle is not meant for this cluster, as after a restore"
-    } else if removals.empties {
-        ", which is everything the bundle has in this cluster"
-    } else if removals.is_last_workload {
-        ", including the bundle's last workload"
-    } else {
-        ""
-    };
-    let (objects, them) = if total == 1 { ("object", "it") } else { ("objects", "them") };
-    let confirm_note = match removals.confirms {
-        0 => String::new(),
-        confirms => format!(" (drover.dev/prune: confirm on {confirms} of them)"),
-    };
-    let surviving = match removals.surviving() {
-        0 => String::new(),
-        surviving => format!("; {surviving} more would be kept or moved to another bundle"),
-    };
-    let transfer = guard::find_possible_transfer(fleet, replica, (target.name, bundle), number, &removals);
-    let transfer = transfer
-        .map(|transfer| format!("{}. Otherwise, ", describe_possible_transfer(target, transfer, them)))
-        .unwrap_or_default();
-    let approved = if guard::is_approved(bundle, number) { " (approved)" } else { "" };
-    let cause = format!(
-        "held by the deletion guard{approved}: {total} {objects} would be deleted{all}{confirm_note}{surviving}"
-    );
-    let review =
-        advice(format!("review {them}, then run "), format!("drover rollout approve {} --deletions", target.name), "");
-    // Objects that may still be wanted get no suggestion to delete them.
-    let message = if transfer.is_empty() {
-        Message::new(cause).advise(review)
-    } else {
-        Message::new(cause).detail(&(transfer + &review))
-    };
-    Hold {
-        objects: removals.objects.iter().take(OBJECTS_SHOWN).map(ToString::to_string).collect(),
-        objects_total: total,
-        ..hold_with(HoldKind::Guard, Some(since), message)
-    }
-}
-
-/// Explains why the objects may still be wanted, and how to keep them.
-fn describe_possible_transfer(target: &ClusterBundle<'_>, transfer: PossibleTransfer<'_>, them: &str) -> String {
-    let name = target.name;
-    match transfer {
-        PossibleTransfer::Unrendered(UnrenderedGap { only: Some(other), .. }) => {
-            format!(
-                "bundle {other} is not rendered yet and may now declare {them}; `drover status` shows why it \
-                     is not rendered"
-            )
-        }
-        PossibleTransfer::Unrendered(_) => format!(
-            "some bundles of this source are not rendered yet and may now declare {them}; `drover status` \
-                 shows why they are not rendered"
-        ),
-        PossibleTransfer::Pending(other) => {
-            format!("bundle {other} is not rendered for this cluster yet and may now declare {them}; wait until it is")
-        }
-        PossibleTransfer::Withheld(other) => format!(
-            "bundle {other} lacks a value from this cluster and may now declare {them}; see `drover explain {} {other}`",
-            target.cluster
-        ),
-        PossibleTransfer::Unpromoted(object, other) => {
-            format!(
-                "{object} moves to bundle {other} once the newest commit is promoted there, or deployed as a hotfix"
-            )
-        }
-        PossibleTransfer::WantedAgain(object) => {
-            format!(
-                "a newer commit declares {object} again; run `drover rollout supersede {name}` to roll that \
-                     commit out now"
-            )
-        }
-        PossibleTransfer::TakenOver(object) => {
-            let unpin =
-                target.bundle.goals.pinned().as_ref().map(|_| format!(" and run `drover rollback {name} --unpin`"));
-            format!(
-                "{object} may have been taken over from another bundle. To keep it, revert the commit that \
-                     added it, or commit a fix{}",
-                unpin.unwrap_or_default()
-            )
-        }
-        PossibleTransfer::WantedBy(object, other) => format!(
-            "{object} moves to bundle {other} once that bundle follows Git again; run `drover explain {} \
-                 {other}` to see why it does not",
-            target.cluster
-        ),
-    }
 }

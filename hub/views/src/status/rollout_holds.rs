@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hub_core::planner::decision::Reason;
+use hub_core::planner::guard::FleetDeletions;
 use hub_core::planner::guard::QueuedTransfers;
 use hub_core::planner::holds::{Decider, Decision};
 use hub_core::planner::rollout::{self, GateInputs};
@@ -39,6 +40,7 @@ pub(super) struct RolloutHolds<'a> {
     transfers: OnceCell<PendingTransfers<'a>>,
     /// The distinct values of `transfers`.
     links: OnceCell<BTreeSet<(&'a str, &'a str)>>,
+    fleet_deletions: OnceCell<FleetDeletions<'a>>,
     decider: RefCell<Decider<'a>>,
     /// The clusters that `decisions` cover.
     scope: RefCell<RoaringBitmap>,
@@ -53,6 +55,10 @@ pub(super) struct RolloutHolds<'a> {
 }
 
 impl<'a> RolloutHolds<'a> {
+    pub(super) fn fleet_deletions(&self, replica: &dyn StatusSource) -> &FleetDeletions<'a> {
+        self.fleet_deletions.get_or_init(|| FleetDeletions::of(self.fleet, replica))
+    }
+
     pub(super) fn new(fleet: &'a Fleet, mut inputs: PlannerInputs) -> Self {
         // A replica that has just started has not received the leader's time yet.
         inputs.now_millis = inputs.now_millis.max(fleet.clock_millis());
@@ -64,6 +70,7 @@ impl<'a> RolloutHolds<'a> {
             awaited: RefCell::default(),
             transfers: OnceCell::new(),
             links: OnceCell::new(),
+            fleet_deletions: OnceCell::new(),
             decider: RefCell::new(Decider::new(fleet, QueuedTransfers::default())),
             scope: RefCell::default(),
             decisions: RefCell::default(),

@@ -264,7 +264,7 @@ fn guard_hold_lists_objects_and_the_approve_command() {
     assert_eq!(
         hold.message,
         "held by the deletion guard: 1 object would be deleted, which is everything the bundle has in this \
-             cluster; review it, then run `drover rollout approve main/web --deletions`"
+             cluster (the limit maxEmptiedClusters is 0); review it, then run `drover rollout approve main/web --deletions`"
     );
 }
 

@@ -7,6 +7,7 @@
 //!   hook;
 //! - no other bundle in the cluster wants it: such an object is transferred, never deleted;
 //! - the permit allows it, unless it is being recreated or is a finished hook;
+//! - if it owns a CRD or Namespace, the permit lists its kind;
 //! - deleting it would not also delete foreign objects (see `contents`).
 //!
 //! The delete request carries the uid and resourceVersion as preconditions.
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 
 use proto_model::annotations::{Prune, Replace};
 use proto_model::plural::counted;
+use proto_model::protected_kinds::is_custom;
 use proto_model::{GroupKind, Identity, ObjectPolicy, Permit, assign};
 
 use crate::ledger::inventory::Tracked;
@@ -55,6 +57,11 @@ pub(crate) fn awaiting_adoption(bundle: &str) -> String {
     format!("is moving to bundle {bundle}, which has not adopted it yet")
 }
 
+/// The problem message for an object whose deletion would cascade to the CRD or Namespace `owned`.
+pub(crate) fn owner_needs_approval(owned: &Identity) -> String {
+    format!("is not deleted without an approval, because {owned} would be deleted with it")
+}
+
 /// An object that is a candidate for deletion.
 #[derive(Clone, Copy, Debug)]
 pub struct PruneRequest<'a> {
@@ -68,7 +75,9 @@ pub struct PruneRequest<'a> {
     /// Its policy, from the desired manifest or the last apply.
     pub policy: ObjectPolicy,
     pub others: OtherBundles<'a>,
-    /// For a Namespace or CRD, the result of a fresh contents scan; `None` if it has not been scanned yet.
+    /// The CRDs and Namespaces that name it as an owner; `None` if they have not been listed yet.
+    pub owned: Option<&'a [Identity]>,
+    /// For a Namespace or CRD or their owner, the result of a fresh contents scan; `None` if it has not been scanned yet.
     pub contents: Option<&'a Contents>,
 }
 
@@ -77,6 +86,8 @@ pub struct PruneRequest<'a> {
 pub enum PruneVerdict {
     /// Delete it, with these preconditions.
     Delete { uid: String, resource_version: String },
+    /// List the CRDs and Namespaces that it owns first.
+    FindOwned,
     /// Scan its contents first.
     ScanContents,
     /// It does not exist; remove it from the inventory.
@@ -114,6 +125,12 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
     if let Some(bundle) = needed_by {
         if is_claimed {
             return PruneVerdict::Release;
+        }
+        // That need cannot end, so waiting would stop every later release.
+        if bundle == request.owner.bundle
+            && matches!(request.justification, Justification::Complete { is_in_variant: false, .. })
+        {
+            return PruneVerdict::Keep;
         }
         return PruneVerdict::Wait(format!("is not deleted yet because objects of bundle {bundle} still need it"));
     }
@@ -159,9 +176,34 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
         }
         Justification::Recreate | Justification::FinishedHook => {}
     }
+    decide_cascade(request, live)
+}
+
+/// Checks what Kubernetes would delete together with the object.
+fn decide_cascade(request: &PruneRequest<'_>, live: &Live) -> PruneVerdict {
+    let Identity { kind, namespace, .. } = request.identity;
+    // Only a cluster-scoped object can own a cluster-scoped one.
+    if request.owned.is_none() && namespace.is_empty() && is_custom(kind) {
+        return PruneVerdict::FindOwned;
+    }
+    let owned = request.owned.and_then(<[Identity]>::first);
+    match (owned, request.justification) {
+        (Some(owned), Justification::Recreate | Justification::FinishedHook) => {
+            return PruneVerdict::Refuse(format!("is not deleted, because {owned} would be deleted with it"));
+        }
+        (Some(owned), Justification::Complete { permit, .. } | Justification::Tombstone { permit })
+            if !permit.protected.contains(kind) =>
+        {
+            return PruneVerdict::Refuse(owner_needs_approval(owned));
+        }
+        _ => {}
+    }
     match request.contents {
-        None if kind.is_shared() => PruneVerdict::ScanContents,
-        Some(contents) if !contents.is_empty() => PruneVerdict::Wait(contents.describe()),
+        None if kind.is_shared() || owned.is_some() => PruneVerdict::ScanContents,
+        Some(contents) if !contents.is_empty() => PruneVerdict::Wait(match owned {
+            Some(_) => format!("owns a CRD or Namespace that {}", contents.describe()),
+            None => contents.describe(),
+        }),
         _ => PruneVerdict::Delete { uid: live.uid.clone(), resource_version: live.resource_version.clone() },
     }
 }
@@ -286,6 +328,7 @@ mod tests {
             justification: Justification::Complete { is_in_variant: case.is_in_variant, permit: &case.permit },
             policy: case.policy,
             others: case.others,
+            owned: Some(&[]),
             contents: case.contents.as_ref(),
         })
     }
@@ -418,6 +461,7 @@ mod tests {
             justification: Justification::Recreate,
             policy: case.policy,
             others: case.others,
+            owned: None,
             contents: None,
         });
         assert!(matches!(verdict, PruneVerdict::Refuse(_)));

@@ -222,7 +222,14 @@ async fn list<T>(
     read: fn(&Json) -> Option<T>,
 ) -> Result<Vec<T>, Failure> {
     let kind = Kind { kind: GroupKind::of("v1", kind), version: "v1".into() };
-    let mut query = PageQuery { kind, namespace: String::new(), labels, fields: BTreeMap::new(), page: None };
+    let mut query = PageQuery {
+        kind,
+        namespace: String::new(),
+        labels,
+        fields: BTreeMap::new(),
+        page: None,
+        needs_only_metadata: false,
+    };
     let mut found = Vec::new();
     loop {
         let Outcome::Page { items, next } = execute(cluster, None, Op::ListPage(query.clone())).await? else {

@@ -294,6 +294,7 @@ impl Bundle {
         self.users = Users::default();
         for object in self.objects.values_mut() {
             object.leftover = None;
+            object.owned_shared = None;
             object.preflight.goes_first = false;
         }
     }

@@ -65,7 +65,7 @@ impl Bundle {
             // Pruning reads an object that may be gone, and then forgets it.
             let is_present = object.exists() && object.observed != LiveState::Unknown && !object.requests.needs_get();
             object.leftover = match self.users.found.get(identity) {
-                _ if object.target.is_some() || !is_present || permit.orphan || is_transferred() => None,
+                _ if object.target.is_some() || !is_present || permit.orphans(identity) || is_transferred() => None,
                 _ if permit.keep.contains(identity) => Some(Leftover::Kept),
                 Some(Usage::Used { by, since, .. }) if since + limits::IN_USE_WAIT_MILLIS <= now => {
                     Some(Leftover::InUse(by.clone()))

@@ -56,6 +56,13 @@ impl NodeMonitor {
 
 fn list(page: Option<String>) -> (Request, Op) {
     let kind = Kind { kind: GroupKind::of("v1", "Node"), version: "v1".into() };
-    let query = PageQuery { kind, namespace: String::new(), labels: BTreeMap::new(), fields: BTreeMap::new(), page };
+    let query = PageQuery {
+        kind,
+        needs_only_metadata: false,
+        namespace: String::new(),
+        labels: BTreeMap::new(),
+        fields: BTreeMap::new(),
+        page,
+    };
     (Request::Nodes, Op::ListPage(query))
 }

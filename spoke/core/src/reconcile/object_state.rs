@@ -66,6 +66,8 @@ pub(super) struct ObjectState {
     pub(super) baseline: Baseline,
     /// Set for an obsolete object that must not be deleted yet.
     pub(super) leftover: Option<Leftover>,
+    /// A CRD or Namespace that it owned when it was about to be deleted.
+    pub(super) owned_shared: Option<Box<proto_model::Identity>>,
 }
 
 /// Whether another bundle's manifest for a shared object is applied instead of this bundle's. Holds the status message.

@@ -210,7 +210,7 @@ impl OwnerScan {
         let fields: &[_] = if kind.is("", "Event") { &JOB_WARNINGS } else { &[] };
         let fields = fields.iter().map(|(field, value)| ((*field).to_owned(), (*value).to_owned())).collect();
         let (kind, namespace) = (Kind { kind, version: "v1".into() }, self.namespace.clone());
-        PageQuery { kind, namespace, labels: BTreeMap::new(), fields, page }
+        PageQuery { kind, namespace, labels: BTreeMap::new(), fields, page, needs_only_metadata: false }
     }
 
     /// Returns the owner that must be read first, if there is one.

@@ -75,7 +75,12 @@ pub(super) fn check(
             && !permit.keep.contains(identity)
             && PruneAction::of(object, new_owners.get(*identity), permit.orphan) == PruneAction::Delete
     });
-    prune::check_permit(permit, used, deleted.map(|(identity, _)| identity))
+    prune::check_permit(permit, used, deleted.clone().map(|(identity, _)| identity))?;
+    let mut unlisted = deleted.filter(|(identity, _)| !permit.protected.contains(&identity.kind));
+    let refusal = unlisted.find_map(|(identity, object)| {
+        Some(format!("{identity} {}", prune::owner_needs_approval(object.owned_shared.as_deref()?)))
+    });
+    refusal.map_or(Ok(()), Err)
 }
 
 /// An obsolete object that is missing when first read may have been deleted just before a restart. It then counts against the permit,

@@ -29,7 +29,17 @@ pub(super) type Selector = BTreeMap<String, String>;
 impl Listing {
     pub(super) fn new(kind: GroupKind, namespace: &str, labels: Selector, fields: Selector) -> Self {
         let kind = Kind { kind, version: "v1".into() };
-        Self { next: Some(PageQuery { kind, namespace: namespace.to_owned(), labels, fields, page: None }), pages: 0 }
+        Self {
+            next: Some(PageQuery {
+                kind,
+                namespace: namespace.to_owned(),
+                labels,
+                fields,
+                page: None,
+                needs_only_metadata: false,
+            }),
+            pages: 0,
+        }
     }
 }
 

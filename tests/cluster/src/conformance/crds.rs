@@ -1,6 +1,6 @@
 //! Conformance cases for CRDs that several bundles ship, and for dropped versions.
 
-use proto_model::{Settings, object};
+use proto_model::{Permit, Settings, object};
 use serde_json::{Value as Json, json};
 use spoke_core::port::Outcome;
 
@@ -115,6 +115,31 @@ pub async fn a_field_goes_once_all_copies_drop_it(world: &World) {
     assign(&mut driver, BUNDLE, &old);
     until_installed(&mut driver, world, "size").await;
     driver.until_of(BACKUP, "the note is gone", |report| report.problems.is_empty().then_some(())).await;
+}
+
+pub async fn a_rollback_keeps_the_fields_of_resources(world: &World) {
+    let mut driver = Driver::new(world).await;
+    assign(&mut driver, BUNDLE, &[copy(world, "size zone")]);
+    driver.until_summary(APPLIED_HEALTHY).await;
+    let group = world.definition().1;
+    let widget =
+        world.apply_when_served(&without_owner(world.widget(&group, "w", json!({"size": 1, "zone": 7})))).await;
+    let crd = object::identity(&copy(world, "size")).unwrap();
+    let note = format!("{APPLIED_HEALTHY} {crd} stays as installed: resources would lose v1.spec.zone");
+    driver.roll_back(&[copy(world, "size")]);
+    driver.until_summary(&format!("{note} under the earlier schema")).await;
+    driver.restart(false).await;
+    driver.until_summary(&note).await;
+
+    // The hub sees no loss between the release that it rolled back to and the next.
+    let next = [copy(world, "size"), without_owner(world.config_map("app", json!({})))];
+    driver.assign_all(Permit::default(), &[(BUNDLE, Settings::default(), &next)]);
+    driver.until_summary(&format!("{note}; keep that in the schema")).await;
+    assert_eq!(world.object(&crd).await["metadata"]["generation"], 1, "the schema must not change, even briefly");
+    assert_eq!(world.object(&widget.identity).await["spec"]["zone"], 7);
+
+    assign(&mut driver, BUNDLE, &[copy(world, "size tier")]);
+    until_installed(&mut driver, world, "size tier").await;
 }
 
 pub async fn dropped_versions_block_no_apply(world: &World) {

@@ -8,6 +8,7 @@ use proto_model::assign::{Assignment, Entry, RULES};
 use proto_model::delta::{BodyPart, Delta, ToHub, ToSpoke, VariantPart};
 use proto_model::live_diff::BundleDiff;
 use proto_model::query::{Answer, Query, QueryResult, Question};
+use proto_model::verdict::{Rollback, RolloutNotice, release_id};
 use proto_model::{Fence, GroupKind, Object, Permit, Report, Settings, Variables, Variant};
 use serde_json::Value as Json;
 use spoke_core::port::{Cluster, Observation, Op, marked};
@@ -129,6 +130,21 @@ impl Driver {
         }
         self.change(set);
         parts.into_iter().for_each(|part| self.receive(part));
+    }
+
+    /// Assigns [`BUNDLE`] as a rollback does.
+    pub fn roll_back(&mut self, manifests: &[Json]) {
+        let objects = manifests.iter().map(|one| Object::new(one).unwrap().digest).collect();
+        let variant = Variant { settings: Settings::default(), objects };
+        self.receive(ToSpoke::RolloutNotice(RolloutNotice {
+            bundle: BUNDLE.into(),
+            release: release_id(variant.digest(), Variables::default().digest()),
+            compared_with: None,
+            is_soaking: false,
+            rollback: Some(Rollback::default()),
+            commit: String::new(),
+        }));
+        self.assign_all(permit_all(), &[(BUNDLE, Settings::default(), manifests)]);
     }
 
     /// Removes [`BUNDLE`] and permits all deletions.
@@ -318,7 +334,11 @@ pub fn permit_all() -> Permit {
     let kinds = [("v1", "Namespace"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition")];
     Permit {
         deletions: 1_000,
-        protected: kinds.map(|(api, kind)| GroupKind::of(api, kind)).into(),
+        protected: kinds
+            .iter()
+            .map(|(api, kind)| GroupKind::of(api, kind))
+            .chain([proto_model::crd::field_kind()])
+            .collect(),
         ..Permit::default()
     }
 }

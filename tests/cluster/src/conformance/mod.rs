@@ -86,6 +86,7 @@ macro_rules! conformance_cases {
             crds: a_conflicting_copy_waits_for_approval
             crds: a_field_stays_when_the_last_copy_with_it_leaves
             crds: a_field_goes_once_all_copies_drop_it
+            crds: a_rollback_keeps_the_fields_of_resources
             spoke: failed_preflight_changes_nothing
             spoke: job_is_kept_when_its_replacement_is_invalid
             spoke: a_namespace_with_foreign_objects_stays

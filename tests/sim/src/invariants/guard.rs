@@ -1,5 +1,6 @@
 //! Rule 13: unless an operator approved exactly that change, deletions caused by new assignments stay within the guard
-//! that was previously in force and within the hub's own guard. Objects transferred to another bundle do not count.
+//! that was previously in force and within the hub's own guard. Objects transferred to another bundle do not count,
+//! and finished Jobs and replaced objects do not count towards the limits.
 //!
 //! The guard in force is derived here from the published heads: a new guard applies once every cluster has reached the
 //! goal that was published with it.
@@ -59,6 +60,29 @@ struct Change<'a> {
     confirmed: BTreeSet<Identity>,
     /// Transferred objects, each with its new bundle.
     transfers: Vec<(String, Identity)>,
+    /// Whether the cluster had reported `before` as Applied and Healthy.
+    was_healthy: bool,
+}
+
+impl Change<'_> {
+    /// The deletions other than finished Jobs and objects with a new one of the same name but for its number.
+    fn counted(&self) -> u64 {
+        let series = |id: &Identity| {
+            let mut words = id.name.split('-').filter(|word| !word.contains(|c: char| c.is_ascii_digit())).peekable();
+            let stem = if words.peek().is_some() { words.collect() } else { id.name.replace(char::is_numeric, "") };
+            Identity { name: stem, ..id.clone() }
+        };
+        let mut added: Vec<Identity> = self.after.difference(&self.before).map(series).collect();
+        let mut counted = 0;
+        for id in self.before.difference(&self.after) {
+            let can_be_replaced = ["ConfigMap", "Secret", "Job"].contains(&&*id.kind.kind);
+            match added.iter().position(|new| can_be_replaced && *new == series(id)) {
+                Some(successor) => drop(added.swap_remove(successor)),
+                None => counted += u64::from(!self.was_healthy || id.kind.kind != "Job"),
+            }
+        }
+        counted
+    }
 }
 
 impl GuardState {
@@ -180,10 +204,14 @@ impl GuardState {
         if change.after.is_empty() {
             return Err(format!("{summary}, leaving the bundle empty"));
         }
+        let counted = change.counted();
+        if counted == 0 {
+            return Ok(false);
+        }
         let total = change.before.len() as u64;
         let allowed = own.deletions_allowed(total).min(hub.deletions_allowed(total));
         let deleted = self.deletions.entry((change.bundle.to_owned(), change.cluster)).or_default();
-        deleted.push((self.hour, lost.len() as u64));
+        deleted.push((self.hour, counted));
         let recent = sum_of(deleted);
         if recent > allowed {
             return Err(format!("{summary}: {recent} deletions within a day, but the guard allows {allowed}"));
@@ -310,6 +338,7 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
                     after: now,
                     confirmed,
                     transfers: handed,
+                    was_healthy: bundle.reports.is_settled(*cluster),
                 });
             }
         }

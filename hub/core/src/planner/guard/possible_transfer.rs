@@ -71,7 +71,7 @@ pub fn find_possible_transfer<'a>(
     cluster: ClusterId,
     removals: &'a Removals,
 ) -> Option<PossibleTransfer<'a>> {
-    if removals.counted == 0 {
+    if !removals.may_delete_wanted() {
         return None;
     }
     // A pair whose body is missing could declare any object.

@@ -10,7 +10,7 @@ use hub_desired::goal::Pair;
 use hub_desired::removals::{Identities, Removals};
 use proto_model::{Digest, Identity};
 
-use super::{Facts, identities};
+use super::{Facts, identities, in_cluster};
 use crate::limits;
 use crate::state::{Bundle, ClusterId, Fleet, PairId};
 
@@ -75,6 +75,19 @@ impl<'a> RemovalCache<'a> {
 
     /// The removals in each cluster if it moved to the bundle's goal. Clusters with a missing body are omitted.
     pub(crate) fn for_clusters(
+        &mut self,
+        name: &str,
+        bundle: &Bundle,
+        clusters: impl IntoIterator<Item = u32>,
+    ) -> BTreeMap<u32, Arc<Removals>> {
+        let mut all = self.with_transfers(name, bundle, clusters);
+        for (cluster, removals) in all.iter_mut().filter(|(_, removals)| !removals.is_empty()) {
+            in_cluster::correct(self.fleet, self.facts, bundle, *cluster, removals);
+        }
+        all
+    }
+
+    fn with_transfers(
         &mut self,
         name: &str,
         bundle: &Bundle,

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use hub_desired::feature::Feature;
 use hub_desired::removals::Removals;
 use hub_desired::source::catalog::Guard;
-use proto_model::Identity;
 use proto_model::verdict::{APPLY_RULES, KEPT_OBJECTS_MAX};
+use proto_model::{Identity, Permit};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -59,7 +59,8 @@ fn otherwise_held(
     hub: &Guard,
     all: &BTreeMap<u32, Arc<Removals>>,
 ) -> Vec<u32> {
-    let deleting = all.iter().filter(|(cluster, removals)| removals.counted > 0 && !is_approved(bundle, **cluster));
+    let deleting =
+        all.iter().filter(|(cluster, removals)| removals.may_delete_wanted() && !is_approved(bundle, **cluster));
     let counted: u64 = deleting.clone().map(|(_, removals)| removals.counted).sum();
     let is_over_limit = counted > 0 && fleet_recently_deleted(fleet) + counted > fleet_allowance(fleet, hub, facts);
     let held = deleting.filter(|(cluster, removals)| {
@@ -69,7 +70,7 @@ fn otherwise_held(
                 fleet.bundles().values().all(|other| !other.assignments.transferring().contains(**cluster))
             }
             Some(_) => false,
-            None => is_over_limit,
+            None => is_over_limit && removals.counted > 0,
         }
     });
     held.map(|(cluster, _)| *cluster).collect()
@@ -93,12 +94,13 @@ pub(crate) fn still_kept(
         });
     permits
         .map(|(cluster, permit)| {
-            let mut kept = permit.keep.clone();
+            let mut kept = permit.clone();
             let pairs = [fleet.assigned(bundle, *cluster), fleet.goal(bundle, *cluster)];
             for declared in pairs.iter().flatten().filter_map(|pair| identities(fleet, facts, pair)) {
-                kept.retain(|object| !declared.objects.contains_key(object));
+                let objects = Permit::kept_objects(&permit.keep);
+                objects.filter(|object| declared.objects.contains_key(object)).for_each(|one| kept.stop_keeping(one));
             }
-            (*cluster, kept)
+            (*cluster, kept.keep)
         })
         .collect()
 }

@@ -13,7 +13,11 @@ fn object_names(range: std::ops::Range<usize>) -> Vec<String> {
 fn with_policies(names: &[(&str, Prune)], orphans: bool) -> Identities {
     let identity =
         |name: &str| Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name: name.into() };
-    Identities { objects: names.iter().map(|(name, prune)| (identity(name), *prune)).collect(), orphans }
+    Identities {
+        objects: names.iter().map(|(name, prune)| (identity(name), *prune)).collect(),
+        orphans,
+        ..Identities::default()
+    }
 }
 
 impl Hub {

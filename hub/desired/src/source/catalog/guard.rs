@@ -94,6 +94,30 @@ impl Guard {
     }
 }
 
+impl GuardSpec {
+    /// The fields that allow more than the built-in guard, each with what applies instead.
+    #[must_use]
+    pub fn looser_fields(&self) -> Vec<(&'static str, String)> {
+        let hub = Guard::default();
+        let percent = hub.max_deleted_objects.percent.unwrap_or(100);
+        let built_in = format!("{percent}% of a bundle's objects, or {} if that is more", limits::GUARD_FLOOR_OBJECTS);
+        let mut found = Vec::new();
+        let effect = match self.max_deleted_objects {
+            Some(Amount::Percent(own)) if own > percent => Some(format!("{own}% has no effect")),
+            Some(Amount::Count(own)) if own > limits::GUARD_FLOOR_OBJECTS => {
+                let objects = own.saturating_mul(100).div_ceil(percent.max(1).into());
+                Some(format!("{own} has no effect on a bundle with fewer than {objects} objects"))
+            }
+            _ => None,
+        };
+        found.extend(effect.map(|effect| ("maxDeletedObjects", format!("{effect}: the built-in limit is {built_in}"))));
+        if let Some(own) = self.max_emptied_clusters.filter(|own| own.of(100) > hub.emptied_allowed(100)) {
+            found.push(("maxEmptiedClusters", format!("{own} has no effect: the built-in limit is 0")));
+        }
+        found
+    }
+}
+
 impl Allowance {
     fn tightened(self, amount: Option<Amount>) -> Self {
         match amount {
@@ -137,6 +161,24 @@ mod tests {
         assert!(tight.protects(&GroupKind::of("example.com/v1", "Widget")));
         assert!(!tight.protects(&GroupKind::of("other.io/v1", "Widget")));
         assert!(tight.protects(&GroupKind::of("v1", "Namespace")));
+    }
+
+    #[test]
+    fn finds_limits_that_are_looser_than_the_built_in_ones() {
+        use Amount::{Count, Percent};
+        for (objects, clusters, expected) in [
+            (Percent(10), Count(0), 0),
+            (Count(5), Percent(0), 0),
+            (Percent(50), Count(0), 1),
+            (Count(6), Percent(1), 2),
+        ] {
+            let spec = GuardSpec {
+                max_deleted_objects: Some(objects),
+                max_emptied_clusters: Some(clusters),
+                protected_kinds: None,
+            };
+            assert_eq!(spec.looser_fields().len(), expected, "{spec:?}");
+        }
     }
 
     #[test]

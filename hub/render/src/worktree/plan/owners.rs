@@ -64,6 +64,8 @@ impl<'a> Owners<'a> {
                 transferred.entry(to.to_owned()).or_default().push(id.clone());
             }
         }
-        Removals::with_transfers(before, after, transferred, std::collections::BTreeSet::new())
+        let removals = Removals::with_transfers(before, after, transferred, std::collections::BTreeSet::new());
+        // A plan assumes that the earlier release has been fully applied.
+        removals.with_finished_jobs().unwrap_or(removals)
     }
 }

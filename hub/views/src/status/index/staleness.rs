@@ -80,6 +80,13 @@ impl<'a> FleetChanges<'a> {
         if changed_keys(before.sources(), fleet.sources()).any(has_new_gap) {
             found.holds.extend([HoldKind::Guard, HoldKind::Rendering]);
         }
+        // The guard's limits count the deletions of all bundles, which also expire.
+        let has_new_deletions = |(name, bundle): (&String, &Arc<Bundle>)| {
+            before.bundles().get(name).is_some_and(|old| !Arc::ptr_eq(old, bundle) && old.deletions != bundle.deletions)
+        };
+        if replica.recheck || fleet.bundles().iter().any(has_new_deletions) {
+            found.holds.insert(HoldKind::Guard);
+        }
         found.holds.extend(found.has_new_calendar.then_some(HoldKind::Window));
         // The next step of a transfer depends on the progress of other rollouts in any cluster.
         found.holds.extend(replica.recheck.then_some(HoldKind::Owner));

@@ -318,13 +318,56 @@ fn keeps_namespace_that_the_bundle_still_uses() {
     world.assign_with("main/web", Settings::default(), &[config("a", "1")], permit_all());
     world.advance(60_000);
     assert!(world.deletes().is_empty());
-    assert!(
-        world
-            .summary("main/web")
-            .contains("Namespace shop is not deleted yet because objects of bundle main/web still need it"),
-        "{}",
-        world.summary("main/web")
-    );
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
+    assert!(!is_owned(&mut world, "shop"));
+}
+
+fn is_owned(world: &mut World, name: &str) -> bool {
+    !world.object_mut(name).manifest["metadata"]["labels"][crate::port::OWNER_LABEL].is_null()
+}
+
+#[test]
+fn orphans_what_the_permit_names_and_deletes_the_rest() {
+    for is_removal in [false, true] {
+        let mut world = World::new();
+        world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1"), config("kept", "1")]);
+        let mut keeping = permit(3);
+        keeping.orphan_object(&world.find("kept"));
+        if is_removal {
+            world.remove("main/web", keeping);
+        } else {
+            world.assign_with("main/web", Settings::default(), &[config("a", "1")], keeping);
+        }
+        world.advance(60_000);
+        assert_eq!(world.deletes().len(), 1 + usize::from(is_removal));
+        assert!(!is_owned(&mut world, "kept") && !world.report("main/web").release.has_kept_objects);
+    }
+}
+
+#[test]
+fn an_owner_of_a_namespace_is_deleted_like_that_namespace() {
+    let mut world = World::new();
+    let tenants = ["owner", "plain"].map(|name| manifest("example.com/v1", "Tenant", name));
+    world.assign("main/web", Settings::default(), &tenants);
+    let uid = world.object_mut("owner").uid.clone();
+    world.put(owned_by(manifest("v1", "Namespace", "shop"), &uid));
+    world.put(config("data", "theirs"));
+    world.assign_with("main/web", Settings::default(), &tenants[..1], permit(1));
+    world.advance(60_000);
+    assert_eq!(world.deletes(), ["delete Tenant.example.com plain"]);
+
+    world.assign_with("main/web", Settings::default(), &[], permit(1));
+    world.advance(60_000);
+    let summary = world.summary("main/web");
+    assert!(summary.contains("without an approval, because Namespace shop would be deleted with it"), "{summary}");
+    let approved = Permit { protected: [world.find("owner").kind].into(), ..permit(1) };
+    world.assign_with("main/web", Settings::default(), &[], approved);
+    world.advance(60_000);
+    let summary = world.summary("main/web");
+    assert!(world.deletes().is_empty() && summary.contains("ConfigMap shop/data"), "{summary}");
+    world.objects.retain(|identity, _| identity.name != "data");
+    world.advance(600_000);
+    assert_eq!(world.deletes(), ["delete Tenant.example.com owner"]);
 }
 
 #[test]

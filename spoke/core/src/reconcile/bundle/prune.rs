@@ -63,7 +63,7 @@ impl BundleReconciler<'_> {
             PruneAction::of(
                 object,
                 new_owners.get(identity),
-                permit.orphan || is_removal && permit.keep.contains(identity),
+                permit.orphans(identity) || is_removal && permit.keep.contains(identity),
             )
         };
         let (mut steps, mut all_confirmed, mut has_deletions) = (Vec::new(), true, false);

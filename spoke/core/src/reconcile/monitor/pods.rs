@@ -375,6 +375,7 @@ impl Monitor<'_> {
 
 fn list_events(workload: &Identity, (field, value): (&str, &str), page: Option<String>) -> Op {
     Op::ListPage(PageQuery {
+        needs_only_metadata: false,
         kind: Kind { kind: GroupKind::of("v1", "Event"), version: "v1".into() },
         namespace: workload.namespace.clone(),
         labels: [].into(),

@@ -3,13 +3,15 @@
 //! Every deletion is approved by [`crate::object::prune`] right after a GET, and is sent with the UID and resourceVersion of that
 //! response as preconditions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use proto_model::Identity;
 use proto_model::annotations::Replace;
 use proto_model::assign::{Assignment, Entry};
 use proto_model::report::ProblemReason;
 
-use super::{ObjectHandler, Task, marks, read};
+use super::{ObjectHandler, Task, marks, owned_shared, read};
 use crate::ledger_store::LedgerStore;
 use crate::object::contents::Contents;
 use crate::object::prune::{self, Justification, OtherBundles, PruneRequest, PruneVerdict};
@@ -22,20 +24,34 @@ use crate::reconcile::request::{Action, into_failure};
 use crate::retry_state::Operation;
 
 enum Next {
-    ListContents(Op),
+    FindOwned,
+    ListContents(Vec<Op>),
     Delete(Op),
     AddOwnerMarks(Op),
     Orphan(Op),
 }
 
+/// What would be deleted together with the object, as far as it has been listed.
+#[derive(Clone, Default)]
+struct Cascade {
+    owned: Option<Vec<Identity>>,
+    contents: Option<Contents>,
+}
+
 pub(in crate::reconcile) async fn run(task: Task) -> Option<()> {
     let live = read::own_object(&task, Action::Other).await?;
-    let mut contents = None;
+    let mut cascade = Cascade::default();
     loop {
-        match task.step_with(&live, move |handler, live| decide(handler, live, contents.as_ref())).await? {
-            Next::ListContents(list) => {
-                let outcome = task.send(Action::Other, list).await;
-                contents = Some(task.step(|handler| listed_contents(handler, outcome)).await?);
+        let known = cascade.clone();
+        match task.step_with(&live, move |handler, live| decide(handler, live, &known)).await? {
+            Next::FindOwned => cascade.owned = Some(owned_shared::find(&task, &live.uid).await?),
+            Next::ListContents(lists) => {
+                for list in lists {
+                    if cascade.contents.as_ref().is_none_or(Contents::is_empty) {
+                        let outcome = task.send(Action::Other, list).await;
+                        cascade.contents = Some(task.step(|handler| listed_contents(handler, outcome)).await?);
+                    }
+                }
             }
             Next::Delete(delete) => {
                 let outcome = task.send(Action::Delete, delete).await;
@@ -57,14 +73,15 @@ pub(in crate::reconcile) fn defer(store: &LedgerStore, queue: &mut WorkQueue, na
     must_wait
 }
 
-fn decide(handler: &mut ObjectHandler<'_>, live: &Live, contents: Option<&Contents>) -> Option<Next> {
+fn decide(handler: &mut ObjectHandler<'_>, live: &Live, cascade: &Cascade) -> Option<Next> {
     let object = handler.bundles.object(handler.name, handler.identity)?;
     if handler.ledger.is_suspended(handler.name) || defer(handler.env.store, handler.queue, handler.name) {
         return None;
     }
-    match verdict(handler, live, contents)? {
-        PruneVerdict::ScanContents | PruneVerdict::Delete { .. } if !handler.may_act() => {}
-        PruneVerdict::ScanContents => return Some(Next::ListContents(list_contents(handler, live))),
+    match verdict(handler, live, cascade)? {
+        PruneVerdict::FindOwned | PruneVerdict::ScanContents | PruneVerdict::Delete { .. } if !handler.may_act() => {}
+        PruneVerdict::FindOwned => return Some(Next::FindOwned),
+        PruneVerdict::ScanContents => return Some(Next::ListContents(list_contents(handler, live, cascade))),
         PruneVerdict::Delete { uid, resource_version } => {
             let identity = handler.identity.clone();
             // `replace: orphan` keeps the object's dependents for its successor.
@@ -96,7 +113,7 @@ fn decide(handler: &mut ObjectHandler<'_>, live: &Live, contents: Option<&Conten
     None
 }
 
-fn verdict(handler: &ObjectHandler<'_>, live: &Live, contents: Option<&Contents>) -> Option<PruneVerdict> {
+fn verdict(handler: &ObjectHandler<'_>, live: &Live, cascade: &Cascade) -> Option<PruneVerdict> {
     let identity = handler.identity;
     let (bundle, object, owners) = (handler.bundles.get(handler.name)?, handler.object()?, handler.owners());
     if let Some(trial) = handler.ledger.reverted(handler.name) {
@@ -130,12 +147,18 @@ fn verdict(handler: &ObjectHandler<'_>, live: &Live, contents: Option<&Contents>
         justification,
         policy: *object.policy(),
         others: OtherBundles { needed_by, is_claimed: is_claimed.unwrap_or(false), new_owner },
-        contents,
+        owned: cascade.owned.as_deref(),
+        contents: cascade.contents.as_ref(),
     }))
 }
 
 /// Looks for objects outside the inventories that deleting a Namespace or CRD would also delete.
-fn list_contents(handler: &ObjectHandler<'_>, live: &Live) -> Op {
+fn list_contents(handler: &ObjectHandler<'_>, live: &Live, cascade: &Cascade) -> Vec<Op> {
+    if let Some(owned) = cascade.owned.as_ref().filter(|owned| !owned.is_empty()) {
+        // Nothing else has checked whether a bundle needs what is in them, so only the owner's dependents may go.
+        let inventoried = Arc::new(BTreeSet::from([live.uid.clone()]));
+        return owned.iter().map(|of| Op::Contents { of: of.clone(), inventoried: Arc::clone(&inventoried) }).collect();
+    }
     // Objects that are about to be orphaned must survive, so they count as foreign.
     let is_orphaned = |object: &ObjectState| {
         object.leftover.is_some()
@@ -150,7 +173,7 @@ fn list_contents(handler: &ObjectHandler<'_>, live: &Live) -> Op {
     };
     let objects = handler.bundles.all_objects().filter(|(identity, object)| !is_orphaned(object) && !is_kept(identity));
     let inventoried = Arc::new(objects.filter_map(|(_, object)| object.tracked.uid.clone()).collect());
-    Op::Contents { of: live.identity.clone(), inventoried }
+    vec![Op::Contents { of: live.identity.clone(), inventoried }]
 }
 
 fn listed_contents(handler: &mut ObjectHandler<'_>, outcome: Outcome) -> Option<Contents> {

@@ -7,7 +7,7 @@
 //! | [`preflight`] | ([`update`]), dry-run, (dry-run of a recreation) |
 //! | [`apply`] | ([`update`]), apply, (dry-run of a recreation) |
 //! | [`update`] | GET, (look for autoscalers), (patch `managedFields`) |
-//! | [`delete`] | [`read`], (list the contents), delete or patch the owner marks |
+//! | [`delete`] | [`read`], ([`owned_shared`]), (list the contents), delete or patch the owner marks |
 //!
 //! `None` ends an operation early. The object's state then says why, and the bundle's next pass decides what follows.
 
@@ -17,6 +17,7 @@ mod autoscaler;
 pub(super) mod delete;
 mod handler;
 pub(super) mod marks;
+mod owned_shared;
 pub(super) mod preflight;
 pub(super) mod read;
 mod reclaim;

@@ -1,4 +1,4 @@
-//! Keeps one bundle's copy of a CRD from taking a field or version from another's.
+//! Keeps a bundle's copy of a CRD from taking a field or version from another's, or from its own without an approval.
 //!
 //! Each copy is compared with the live CRD, whose `managedFields` name the bundles that wrote its versions. The rule therefore
 //! outlasts the writer's removal, a restart and a lost ledger.
@@ -10,8 +10,10 @@
 //! | `backup` | `size`, `zone`, `tier` | applied |
 //! | `backup` | `size` | skipped, and the bundle goes on |
 //! | `backup` | `size`, `tier` | skipped, and the release waits, because it may need `tier` |
-//! | `storage` | `size` | applied, unless another bundle's copy has `zone`, or had it when that bundle left |
+//! | `storage` | `size` | applied if the permit allows it, unless another bundle's copy has `zone`, or had it when that bundle left |
+//! | `storage` | `size`, in a rollback | skipped, and the rollback goes on |
 
+use proto_model::assign::Entry;
 use proto_model::crd;
 use serde_json::Value as Json;
 
@@ -48,7 +50,13 @@ pub(super) fn check_crd_copy(handler: &mut ObjectHandler<'_>, live: &Live) -> bo
 fn reason_to_skip(handler: &mut ObjectHandler<'_>, live: &Live) -> Option<SkippedCopy> {
     let manager = handler.field_manager();
     let is_shared = live.managed.keys().any(|other| *other != manager) || !rivals(handler).is_empty();
-    if !is_shared || handler.object()?.policy().create_only {
+    let object = handler.object()?;
+    let was_in_force = object.tracked.applied == Some(object.desired_digest);
+    let release = &handler.bundles.get(handler.name)?.release.state;
+    let is_undoing = release.rollback.is_some() || handler.ledger.reverted(handler.name).is_some();
+    let is_new_release = !release.has_passed && !is_undoing;
+    // The inventory may not have recorded that the undone release was applied.
+    if !is_shared && was_in_force && !is_undoing || object.policy().create_only {
         return None;
     }
     let installed = live.object.as_deref()?;
@@ -60,17 +68,26 @@ fn reason_to_skip(handler: &mut ObjectHandler<'_>, live: &Live) -> Option<Skippe
     }
     let rival = rival_with_fields(handler, installed, &copy, &lost);
     let remedy = if rival.is_some() { "update the older copy, set `skipCrds`" } else { "update this copy" };
-    let (other, lost) = rival.or_else(|| Some((other_author(handler, installed)?.to_owned(), lost)))?;
-    let release = &handler.bundles.get(handler.name)?.release.state;
-    let is_new_release =
-        !release.has_passed && release.rollback.is_none() && handler.ledger.reverted(handler.name).is_none();
+    let other = rival.or_else(|| Some((other_author(handler, installed)?.to_owned(), lost.clone())));
+    let is_edited_by_hand = managers(installed, VERSIONS).next().is_none();
+    let annotation = format!("approve with the annotation {}", crd::MAY_DROP);
+    let cause = match other {
+        Some((other, lost)) => {
+            format!("this copy lacks {} of bundle {other}; {remedy}, or {annotation}", crd::list(&lost, 2))
+        }
+        None if is_edited_by_hand && (was_in_force || !is_undoing) => return None,
+        None if is_undoing => format!("resources would lose {} under the earlier schema", crd::list(&lost, 2)),
+        None if may_drop_fields(handler) => return None,
+        None => format!("resources would lose {}; keep that in the schema, or {annotation}", crd::list(&lost, 2)),
+    };
     let adds_fields = crd::missing(&copy, installed).iter().any(|path| !path.ends_with(".*"));
-    let message = format!(
-        "stays as installed: this copy lacks {} of bundle {other}; {remedy}, or approve with the annotation {}",
-        crd::list(&lost, 2),
-        crd::MAY_DROP
-    );
-    Some(SkippedCopy { message, holds_release: is_new_release && adds_fields })
+    Some(SkippedCopy { message: format!("stays as installed: {cause}"), holds_release: is_new_release && adds_fields })
+}
+
+/// Whether an operator has approved that the bundle's CRDs lose fields.
+fn may_drop_fields(handler: &ObjectHandler<'_>) -> bool {
+    let assignment = handler.ledger.entries.get(handler.name).and_then(Entry::assignment);
+    assignment.is_some_and(|assignment| assignment.permit.protected.contains(&crd::field_kind()))
 }
 
 /// The other claimants of a CRD whose copy differs or is not known.

@@ -62,6 +62,15 @@ struct GoalChange {
     passed_over: Option<Bits>,
 }
 
+/// What is left of a change.
+pub(super) enum ChangeRecord<'a> {
+    Content(&'a ChangedContent),
+    /// A revision of this commit may have the content.
+    Commit(&'a str),
+    /// It stands for all changes that have left the list.
+    Forgotten,
+}
+
 /// A commit that changed two bundles.
 pub(in crate::state::delivery) struct SharedChange<'a> {
     pub(in crate::state::delivery) commit: &'a str,
@@ -134,6 +143,17 @@ impl GoalChanges {
             found.extend((!assigned.is_empty()).then_some((&*later.commit, assigned)));
         }
         found
+    }
+
+    /// The changes that may affect a cluster, newest first.
+    pub(super) fn records_for(&self, cluster: ClusterId) -> impl Iterator<Item = ChangeRecord<'_>> {
+        let changes = self.list.iter().rev().filter(move |change| {
+            !change.commit.is_empty() && change.only.as_ref().is_none_or(|only| only.contains(cluster))
+        });
+        let is_truncated = self.list.first().is_some_and(|oldest| !oldest.commit.is_empty());
+        changes
+            .map(|change| change.content.as_deref().map_or(ChangeRecord::Commit(&change.commit), ChangeRecord::Content))
+            .chain(is_truncated.then_some(ChangeRecord::Forgotten))
     }
 
     pub(in crate::state::delivery) fn contents(&self) -> impl Iterator<Item = &ChangedContent> {

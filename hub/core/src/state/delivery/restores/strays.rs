@@ -61,7 +61,7 @@ impl DeliveryView<'_> {
                 objects,
             });
         }
-        let objects = Digest::of(&Identities { objects: strays.objects.clone(), orphans: false }.encode());
+        let objects = Digest::of(&Identities { objects: strays.objects.clone(), ..Identities::default() }.encode());
         (!strays.objects.is_empty() && is_absent_from(&known, number)).then_some(RestoreFinding::StrayBundle {
             cluster,
             generation,
