@@ -54,6 +54,13 @@ impl Repo {
         String::from_utf8(output.stdout).unwrap()
     }
 
+    /// The output of a command that must exit with 1.
+    fn refusal(&self, arguments: &str) -> String {
+        let output = self.output(env!("CARGO_BIN_EXE_drover"), arguments);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
     fn plan(&self, format: &str) -> String {
         self.run(env!("CARGO_BIN_EXE_drover"), &format!("plan --against main -o {format}"))
     }
@@ -80,20 +87,20 @@ fn plan_compares_with_the_upstream_branch() {
 }
 
 #[test]
-fn plan_notes_the_manifests_that_a_change_leaves_unread() {
+fn plan_fails_for_the_manifests_that_a_change_leaves_unread() {
     let repo = Repo::new(1, &[config_map("a", json!({}))]);
     fs::create_dir(repo.0.path().join("new")).unwrap();
     repo.write("new/b.yaml", &[config_map("b", json!({}))]);
     repo.run("git", "mv app/objects.yaml app/objects.yam");
-    let uncommitted = repo.plan("text");
+    let uncommitted = repo.refusal("plan --against main");
     repo.run("git", "add .");
     repo.run("git", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm slips");
-    let committed = repo.run(env!("CARGO_BIN_EXE_drover"), "plan --against HEAD^ --commit HEAD");
+    let committed = repo.refusal("plan --against HEAD^ --commit HEAD");
     for plan in [uncommitted, committed] {
-        assert!(plan.contains("app/objects.yam: note: looks like a manifest"), "{plan}");
-        assert!(plan.contains("new: note: no bundle reads the manifests of folder new"), "{plan}");
+        assert!(plan.contains("app/objects.yam: defect: looks like a manifest"), "{plan}");
+        assert!(plan.contains("new: defect: no bundle reads the manifests of folder new"), "{plan}");
     }
-    assert_eq!(repo.plan("text"), "");
+    assert!(!repo.plan("text").contains("defect:"));
 }
 
 #[test]
@@ -109,27 +116,27 @@ fn plan_of_a_subdirectory_warns() {
 #[test]
 fn lint_points_at_misspelt_variables_but_not_at_those_of_scripts() {
     let data = json!({"typo": "${levle|int} ${clustr.name}", "script": "${LEVEL} ${label} $${levl} ${level} ${levl"});
-    let notes = Repo::new(1, &[config_map("settings", data)]).run(env!("CARGO_BIN_EXE_drover"), "lint .");
-    for hint in ["${levle|int} is not a listed variable; did you mean ${level|int}?", "did you mean ${cluster.name}?"] {
+    let notes = Repo::new(1, &[config_map("settings", data)]).refusal("lint .");
+    for hint in ["${levle} is not a listed variable; write ${level}", "write ${cluster.name}"] {
         assert!(notes.contains(hint), "{notes}");
     }
-    assert_eq!(notes.matches("did you mean").count(), 2, "{notes}");
+    assert_eq!(notes.matches("is not a listed").count(), 2, "{notes}");
 }
 
 #[test]
-fn lint_notes_the_cluster_variable_in_a_bundle_that_does_not_list_it() {
+fn lint_refuses_the_cluster_variable_in_a_bundle_that_does_not_list_it() {
     let lint = |site: &str, variables: Json| {
         let repo = Repo::new(1, &[config_map("settings", json!({"site": site}))]);
         let spec = json!({"path": "app", "namespace": "shop", "targets": [{"selector": {}}], "variables": variables});
         let document = |kind: &str, spec: Json| json!({"apiVersion": "drover.dev/v1alpha1", "kind": kind, "metadata": {"name": "app"}, "spec": spec});
         repo.write("drover.yaml", &[document("Bundle", spec), document("Cluster", json!({}))]);
-        repo.run(env!("CARGO_BIN_EXE_drover"), "lint .")
+        String::from_utf8(repo.output(env!("CARGO_BIN_EXE_drover"), "lint .").stdout).unwrap()
     };
     let notes = lint("in ${cluster.name}", json!({}));
-    assert!(notes.contains("${cluster.name} is deployed as it is; to fill it in, add `cluster: {}`"), "{notes}");
-    assert!(lint("${cluster.labels.zone}", json!({})).contains("${cluster.labels.KEY} is deployed as it is"));
+    assert!(notes.contains("${cluster.name} is not a listed variable; to fill it in, add `cluster: {}`"), "{notes}");
+    assert!(lint("${cluster.labels.zone}", json!({})).contains("${cluster.labels.zone} is not a listed variable"));
     for notes in [lint("${cluster.name}", json!({"cluster": {}})), lint("$${cluster.name} ${cluster}", json!({}))] {
-        assert!(!notes.contains("deployed as it is"), "{notes}");
+        assert!(!notes.contains("defect:"), "{notes}");
     }
 }
 

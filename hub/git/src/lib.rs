@@ -50,7 +50,7 @@ pub use github_app::{AppTokens, GitHubApp, Permission};
 pub use history::{CommitInfo, commits_between, is_descendant, resolve};
 pub use probe::Probed;
 pub use pushed::{Pushed, PushedCommit, pushed};
-pub use read::{Tree, fill, read, read_declarations, sizes};
+pub use read::{Tree, fill, inspect, read, read_declarations, sizes};
 pub use schedule::{Failure, Locality, Schedule};
 pub use source::{Fetched, Signers, Source, host, locality};
 pub use update::{ImageUpdate, PolicyUpdate, UpdateReport, WriteOptions};

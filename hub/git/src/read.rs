@@ -9,7 +9,8 @@ use std::sync::Arc;
 use gix::ObjectId;
 use gix::objs::tree::EntryKind;
 use hub_desired::source::catalog::Defect;
-use hub_desired::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules, is_declaration, path_of};
+use hub_desired::source::inventory::Inventory;
+use hub_desired::source::tree::{Changes, File, GIT_MODULES, Mode, Snapshot, Submodules, is_declaration, path_of};
 
 use crate::error::ReadError;
 use crate::history::{corrupt, on_mirror, parse};
@@ -109,6 +110,30 @@ pub async fn fill(
     .await?;
     snapshot.files.extend(filled);
     Ok(defects)
+}
+
+/// Brings an inventory up to date, with one file in memory at a time. `changes` are those since its last commit.
+pub async fn inspect(
+    dir: &Path,
+    snapshot: &Snapshot,
+    changes: Option<&Changes>,
+    mut inventory: Inventory,
+) -> Result<Inventory, ReadError> {
+    let paths = inventory.outdated(snapshot, changes).into_iter();
+    let files = Vec::from_iter(paths.filter_map(|path| Some((snapshot.files.get(&path)?.clone(), path))));
+    if files.is_empty() {
+        return Ok(inventory);
+    }
+    let commit = snapshot.commit.clone();
+    on_mirror(dir.to_owned(), move |repository| {
+        for (mut file, path) in files {
+            // A file that is too large can be no manifest.
+            Blobs::new(repository, &commit).read(&path, &mut file)?;
+            inventory.inspect(&path, file.bytes.as_deref().unwrap_or_default());
+        }
+        Ok(inventory)
+    })
+    .await
 }
 
 /// Returns the sizes of the given files in bytes, without reading them. Skips paths that are unknown or not files.

@@ -46,11 +46,6 @@ pub const DECRYPTED_PATHS_BYTES_MAX: usize = 8 * 1024;
 pub const ARTIFACT_UNPACKED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Remote Kustomize bases and `from` folders of one source.
 pub const REMOTE_BASES_MAX: usize = 1_000;
-/// How much of an unused file `lint` reads to decide whether it is a manifest.
-pub const MANIFEST_SNIFF_BYTES_MAX: u64 = 64 * 1024;
 
 const _: () = assert!(RENDER_MEMORY_BYTES_MAX < RENDER_ADDRESS_BYTES_MAX);
 const _: () = assert!(RENDER_STDERR_SHOWN_BYTES_MAX < RENDER_STDERR_BYTES_MAX);
-
-/// Newly unread files that `plan` opens to see whether they are manifests.
-pub const NEW_UNREAD_FILES_MAX: usize = 1_000;

@@ -31,10 +31,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use hub_desired::desired::{
     BundleGoals, ClusterFacts, DeployedBundles, GoalCache, Goals, Inputs, Layers, PairContent, PreviousGoals, Recipe,
     RecipeOptions, RenderFailure, RenderInput, RenderPlan, Rendering, Renderings, Resolved, SharedDeclarations,
-    SourceRecipes, Tools, Unread, VariantMeta, forbidden_objects, goals_after, layers, source_recipes, unknown_labels,
-    unmatched_kinds, unread_files, unused, unused_policies,
+    SourceRecipes, Tools, UnreadFiles, VariantMeta, forbidden_objects, goals_after, layers, source_recipes,
+    unknown_labels, unmatched_kinds, unused, unused_policies,
 };
 use hub_desired::source::catalog::{Catalog, Defect, Guard, Parsed, full_name};
+use hub_desired::source::inventory::Inventory;
 use hub_desired::source::selector::Index;
 use hub_desired::source::tree::Snapshot;
 use hub_desired::source::yaml::unknown;
@@ -82,9 +83,6 @@ pub struct Worktree {
     encrypted_vars: BTreeMap<String, BTreeSet<String>>,
     /// The files that any rendering read.
     input_files: BTreeSet<String>,
-    unread: BTreeMap<String, Unread>,
-    /// From [`Self::note_unread`].
-    unread_notes: Vec<Defect>,
     /// A later tree shares the bundles that it leaves unchanged.
     goals: Goals<Arc<BundleGoals>>,
     defects: BTreeSet<Defect>,
@@ -116,7 +114,7 @@ impl Worktree {
     pub fn load(path: &Path, role: &SourceRole, renderer: &Renderer) -> Result<Self, TreeError> {
         let (loader, snapshot) = Loader::read(path, role, None, renderer)?;
         let mut worktree = loader.evaluate(&snapshot, None, None);
-        worktree.defects.extend(ignored::notes(path, &worktree, &snapshot));
+        worktree.defects.extend(ignored::notes(&worktree, &snapshot));
         worktree.defects.extend(image_markers::notes(path, &worktree.catalog, snapshot)?);
         Ok(worktree)
     }
@@ -129,30 +127,31 @@ impl Worktree {
 
     /// Like [`Self::load`], as a hub that has read `before` would. It computes only what differs from that.
     pub fn load_after(path: &Path, role: &SourceRole, before: &Self, renderer: &Renderer) -> Result<Self, TreeError> {
-        let (loader, mut snapshot) = Loader::read(path, role, Some(&before.catalog), renderer)?;
-        let mut worktree = loader.finish(snapshot.clone(), Some(before));
-        let unread = worktree.newly_unread(before);
-        // A file that nothing deploys must not fail the plan.
-        if tree::read(path, &mut snapshot, unread.clone()).is_ok() {
-            worktree.note_unread(&unread, &snapshot);
-        }
-        Ok(worktree)
+        let (loader, snapshot) = Loader::read(path, role, Some(&before.catalog), renderer)?;
+        Ok(loader.finish(snapshot, Some(before)))
     }
 
     /// Evaluates a snapshot that has the content of all needed files. `last` is the previous catalog.
     #[must_use]
     pub fn from_snapshot(snapshot: &Snapshot, role: &SourceRole, last: Option<&Catalog>, renderer: &Renderer) -> Self {
-        Loader::new(snapshot, role, last, renderer).evaluate(snapshot, None, None)
+        let mut inventory = Inventory::default();
+        for path in inventory.outdated(snapshot, None) {
+            inventory.inspect(&path, snapshot.read(&path).map_or(&[][..], |bytes| &bytes[..]));
+        }
+        Loader::with_inventory(snapshot, inventory, role, last, renderer).evaluate(snapshot, None, None)
     }
 
     fn evaluate(
-        (snapshot, parsed): (&Snapshot, Parsed),
+        (snapshot, parsed, mut unread): (&Snapshot, Parsed, UnreadFiles),
         role: &SourceRole,
         before: Option<&Self>,
         only: Option<&str>,
         renderer: &Renderer,
     ) -> Self {
-        let wanted = source_recipes(&parsed.catalog, snapshot, recipe_options(renderer));
+        let mut wanted = source_recipes(&parsed.catalog, snapshot, recipe_options(renderer));
+        if wanted.needed_files.is_empty() {
+            unread.enforce(&parsed.catalog, snapshot, &mut wanted);
+        }
         let is_whole = parsed.defects.iter().all(|defect| defect.note);
         let has_all_clusters = parsed.defects.iter().all(|defect| defect.note || defect.bundle.is_some());
         let mut defects: BTreeSet<Defect> = parsed.defects.into_iter().collect();
@@ -173,8 +172,6 @@ impl Worktree {
             .collect();
         let mut worktree = Self {
             role: role.clone(),
-            unread: unread_files(&parsed.catalog, &wanted, snapshot),
-            unread_notes: Vec::new(),
             catalog: parsed.catalog,
             source_recipes: wanted,
             clusters,
@@ -343,6 +340,7 @@ impl Worktree {
     fn common(&self) -> SharedDeclarations<'_> {
         let catalogs = self.role.root.as_deref().into_iter().chain([&self.catalog]);
         let common = SharedDeclarations::of(catalogs).with_examples();
+        let common = if self.role.is_probe { common.probing() } else { common };
         if self.role.isolates_failures { common.isolating_failures() } else { common }
     }
 
@@ -404,6 +402,10 @@ impl Worktree {
         if self.has_all_clusters {
             notes.extend(unknown_labels(&self.catalog, self.root_catalog(), &self.clusters));
         }
+        // A clear typo has a defect on the same line.
+        let errors = self.defects.iter().filter(|defect| !defect.note);
+        let places = BTreeSet::from_iter(errors.map(|defect| (&defect.file, defect.line)));
+        notes.retain(|note| !places.contains(&(&note.file, note.line)));
         notes
     }
 

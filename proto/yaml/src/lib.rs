@@ -18,6 +18,7 @@ use serde_json::Value as Json;
 
 pub use de::{DeError, SCALAR, closest, from_node, unknown};
 use parse::Mode;
+pub use text::decode;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Document {

@@ -6,7 +6,7 @@ use super::Error;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
     let text: Cow<'_, str> = match bytes {
         // Windows shells write UTF-16 when their output is redirected to a file.
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?.into(),

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
+use hub_desired::source::inventory::Inventory;
 use hub_desired::source::tree::is_declaration;
 use hub_render::Renderer;
 use hub_render::worktree::{Loader, SourceRole, Worktree};
@@ -58,7 +59,8 @@ pub async fn load(
     let tree =
         hub_git::read(&repo.repository, &commit, &repo.path, |path, _| is_declaration(path)).await.map_err(explain)?;
     let mut snapshot = tree.snapshot;
-    let mut loader = Loader::new(&snapshot, role, last, renderer);
+    let inventory = hub_git::inspect(&repo.repository, &snapshot, None, Inventory::default()).await.map_err(explain)?;
+    let mut loader = Loader::with_inventory(&snapshot, inventory, role, last, renderer);
     loop {
         let needed = loader.needed_files(&snapshot);
         if needed.is_empty() {
@@ -68,10 +70,5 @@ pub async fn load(
         hub_git::fill(&repo.repository, &mut snapshot, &needed).await.map_err(explain)?;
         snapshot.requested.extend(needed);
     }
-    let Some(before) = before else { return Ok((commit, loader.finish(snapshot, None))) };
-    let mut tree = loader.finish(snapshot.clone(), Some(before));
-    let unread = tree.newly_unread(before);
-    hub_git::fill(&repo.repository, &mut snapshot, &unread).await.map_err(explain)?;
-    tree.note_unread(&unread, &snapshot);
-    Ok((commit, tree))
+    Ok((commit, loader.finish(snapshot, before)))
 }

@@ -44,10 +44,13 @@ impl<'a> Programs<'a> {
     }
 
     /// Reads the remaining input files from disk, and renders.
-    pub(super) fn evaluate(&self, mut snapshot: Snapshot) -> Result<Worktree, String> {
+    pub(super) fn evaluate(&self, snapshot: Snapshot) -> Result<Worktree, String> {
+        self.evaluate_as(&SourceRole::default(), snapshot)
+    }
+
+    fn evaluate_as(&self, role: &SourceRole, mut snapshot: Snapshot) -> Result<Worktree, String> {
         self.check().map_err(|error| error.to_string())?;
-        let role = SourceRole::default();
-        let mut loader = hub_render::worktree::Loader::new(&snapshot, &role, None, &self.renderer);
+        let mut loader = hub_render::worktree::Loader::new(&snapshot, role, None, &self.renderer);
         loop {
             let needed = loader.needed_files(&snapshot);
             if needed.is_empty() {
@@ -64,7 +67,7 @@ impl<'a> Programs<'a> {
 
 impl hub_import::Programs for Programs<'_> {
     fn render(&self, snapshot: Snapshot, bundle: &str, cluster: &str) -> Result<Vec<Json>, String> {
-        let worktree = self.evaluate(snapshot)?;
+        let worktree = self.evaluate_as(&SourceRole::default().probing(), snapshot)?;
         worktree.render(bundle, cluster).map_err(|error: WorktreeError| {
             let first = worktree.lint().into_iter().find(|defect| !defect.note);
             first.map_or_else(

@@ -47,6 +47,11 @@ impl<'a> ClusterChanges<'a> {
         by_bundle.fold(self.clusters.clone(), |all, members| all | members)
     }
 
+    /// Whether a VariableSet has gained, changed or lost a variable.
+    pub(super) fn affects_variable(&self, name: &str) -> bool {
+        self.by_variable.contains_key(name)
+    }
+
     pub(super) fn earlier_name(&self, cluster: u32) -> Option<&'a str> {
         self.earlier_names.get(&cluster).copied()
     }

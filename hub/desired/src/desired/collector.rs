@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 use super::early_binding::{self, ListedVariables, NeededVariable};
 use super::helm_ignore::{FILE as HELM_IGNORE, HelmIgnore};
 use super::input::{Additions, BrokenLink, Chart, InputFile};
+use super::literals;
 use super::lock::{LOCK_FILE, Lock, Origin, vendored_chart_path};
 use super::paths::{IN_SUBMODULE, join, relative};
 use super::remote::Remotes;
@@ -51,6 +52,7 @@ pub(super) struct InputCollector<'a> {
     lock: Option<Lock>,
     /// Bytes of values files parsed so far, each counted as often as it is named.
     pub(super) values_bytes: usize,
+    pub(super) names_in_values: BTreeSet<String>,
 }
 
 impl<'a> InputCollector<'a> {
@@ -66,6 +68,7 @@ impl<'a> InputCollector<'a> {
             lock: None,
             has_links: false,
             values_bytes: 0,
+            names_in_values: BTreeSet::new(),
         }
     }
 
@@ -258,6 +261,7 @@ impl<'a> InputCollector<'a> {
     pub(super) fn values_needs(&mut self, file: &str, listed: &ListedVariables) -> BTreeSet<NeededVariable> {
         let max = limits::FILE_BYTES_MAX;
         let bytes = self.content(file).filter(|_| self.values_bytes <= max).unwrap_or_default();
+        self.names_in_values.extend(literals::names(&yaml::decode(&bytes).unwrap_or_default()).map(str::to_owned));
         let parsed = yaml::read_lenient(&bytes).inspect_err(|error| self.defect(file, error.line, &error.message));
         let mut needs = BTreeSet::new();
         for document in parsed.unwrap_or_default().0 {

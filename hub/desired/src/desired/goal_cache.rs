@@ -9,7 +9,7 @@
 //!
 //! **Invariant:** amending the published goals with the result gives the same goals as a computation without a cache.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::Digest;
@@ -49,6 +49,8 @@ pub(super) struct Published {
     by_variant: BTreeMap<Digest, RoaringBitmap>,
     /// Including those that are withheld.
     clusters: RoaringBitmap,
+    /// The names of their unbound `${…}`, which a VariableSet can turn into defects.
+    literals: BTreeSet<String>,
 }
 
 impl Published {
@@ -56,6 +58,8 @@ impl Published {
         let mut published = Self { clusters: withheld.clone(), ..Self::default() };
         for (rendering, clusters) in renderings {
             *published.by_variant.entry(rendering.variant).or_default() |= clusters;
+            let literals = rendering.meta.objects.iter().flat_map(|object| &object.literals.references);
+            published.literals.extend(literals.map(|literal| literal.name.clone()));
         }
         published.clusters |= published.by_variant.values().union();
         published
@@ -132,7 +136,9 @@ impl<'a> CacheUpdate<'a> {
         let providers = recipe.providers.iter().filter_map(|provider| Some(&provider.valid.as_ref()?.0.spec));
         let changed = changes.in_bundles(providers.chain([&item.spec]));
         let mut bundle = known.clone();
-        bundle.published.take_if(|_| !self.has_same_rules);
+        bundle.published.take_if(|published| {
+            !self.has_same_rules || published.literals.iter().any(|name| changes.affects_variable(name))
+        });
         if !changed.is_empty() {
             let members = Arc::make_mut(&mut bundle.members);
             let current_name = |number: u32| clusters.by_number.get(&number).map(|cluster| &*cluster.name);

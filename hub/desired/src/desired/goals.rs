@@ -13,15 +13,17 @@ use super::failures::Failures;
 use super::goal_cache::{CacheUpdate, CachedBundle, GoalCache, PreviousGoals, Published};
 use super::input::{Purpose, RenderInput};
 use super::inputs::Inputs;
+use super::label_typos::LabelTypos;
 use super::meta::VariantMeta;
 use super::override_digests::{self, OverrideDigest};
 use super::recipe::Recipe;
 use super::renderings::{BundleRenderings, Lookup, Rendering, Unrendered};
 use super::resolver::{Need, Resolver};
 use super::settings::LateSettings;
+use super::unlisted_variables::unlisted_variables;
 use super::variable_checks::{VariableChecker, problem};
 use super::variables::{ClusterFacts, Layers, layers};
-use super::{ansible, facts, health, site_dependencies};
+use super::{ansible, facts, health, kind_typos, site_dependencies};
 use crate::goal::{Pair, SiteDependency, StageRole, UnrenderedGap};
 use crate::goal::{pending, withheld};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
@@ -65,6 +67,8 @@ pub struct Goals<B = BundleGoals> {
     /// Replaced bundles whose successor is held, with that successor. They keep their objects until it can take them
     /// over.
     pub awaited: BTreeMap<String, String>,
+    /// See [`SourceRecipes::has_stray_manifests`](super::SourceRecipes::has_stray_manifests).
+    has_stray_manifests: bool,
     /// The cache for the case that every bundle is held.
     cache: GoalCache,
     /// The computed goals that a later computation can amend.
@@ -83,6 +87,7 @@ impl<B> Default for Goals<B> {
             missing: Vec::new(),
             unchanged: BTreeSet::new(),
             awaited: BTreeMap::new(),
+            has_stray_manifests: false,
             cache: GoalCache::default(),
             amendable: BTreeMap::new(),
         }
@@ -159,7 +164,9 @@ pub fn goals_after<B>(
     let update = CacheUpdate::new(last, inputs, clusters);
     let mut goals = Goals { held: inputs.catalog.held.clone(), ..Goals::default() };
     goals.held.extend(inputs.source_recipes.held.clone());
+    goals.has_stray_manifests = inputs.source_recipes.has_stray_manifests;
     let stages = inputs.catalog.stages();
+    let mut typos = LabelTypos::new(inputs, clusters.index);
     let (mut declared, mut unchanged) = (inputs.catalog.bundles.iter().peekable(), Vec::new());
     for (bundle_name, recipe) in &inputs.source_recipes.recipes {
         while declared.next_if(|(name, _)| *name < bundle_name).is_some() {}
@@ -167,6 +174,11 @@ pub fn goals_after<B>(
             continue;
         };
         goals.defects.extend(excluded_target_notes(item, clusters.index, &excluded));
+        let misspelt = typos.of(item);
+        if !misspelt.is_empty() {
+            goals.hold(bundle_name, misspelt);
+            continue;
+        }
         let (cached, _) = update.bundle(bundle_name, item, recipe);
         goals.cache.insert(bundle_name, cached.clone());
         if cached.published.is_some() && cached.outdated.is_empty() {
@@ -180,11 +192,7 @@ pub fn goals_after<B>(
                 goals.bundles.insert(bundle_name.clone(), reduce(bundle_name, BundleGoals { stage, ..bundle }));
             }
             Ok(None) => {}
-            Err(defects) => {
-                let reason = defects.first().map_or("rendering failed", |defect| &defect.message);
-                goals.held.insert(bundle_name.clone(), reason.to_owned());
-                goals.defects.extend(defects.into_iter().map(|defect| defect.with_held_bundle(bundle_name)));
-            }
+            Err(defects) => goals.hold(bundle_name, defects),
         }
     }
     goals.unchanged = BTreeSet::from_iter(unchanged);
@@ -263,6 +271,12 @@ impl BundleGoals {
 }
 
 impl<B> Goals<B> {
+    fn hold(&mut self, bundle: &str, defects: Vec<Defect>) {
+        let reason = defects.first().map_or("rendering failed", |defect| &defect.message);
+        self.held.insert(bundle.to_owned(), reason.to_owned());
+        self.defects.extend(defects.into_iter().map(|defect| defect.with_held_bundle(bundle)));
+    }
+
     /// The cache for the next computation, provided that the caller keeps the goals now in [`Self::bundles`].
     pub fn take_cache(&mut self) -> GoalCache {
         for name in self.bundles.keys() {
@@ -279,23 +293,25 @@ impl<B> Goals<B> {
         self.await_successors(catalog);
     }
 
-    /// The clusters for which the goals may be incomplete, because a bundle is held or a declaration is unreadable.
+    /// The clusters for which the goals may be incomplete, because a bundle is held, a declaration is unreadable or a
+    /// manifest is unread.
     #[must_use]
     pub fn gap(&self, catalog: &Catalog, clusters: &[ClusterFacts]) -> Option<UnrenderedGap> {
-        if self.held.is_empty() && catalog.boundaries.is_empty() {
+        let is_open = !catalog.boundaries.is_empty() || self.has_stray_manifests;
+        if self.held.is_empty() && !is_open {
             return None;
         }
         let visible = clusters.iter().filter(|cluster| catalog.can_target(&cluster.labels));
         let index: Index = visible.map(|cluster| (cluster.number, &cluster.labels)).collect();
         // The last valid version of a declaration does not show which clusters the invalid one selects.
-        let clusters = if catalog.held.is_empty() && catalog.boundaries.is_empty() {
+        let clusters = if catalog.held.is_empty() && !is_open {
             let targets =
                 self.held.keys().filter_map(|name| catalog.bundles.get(name)).flat_map(|item| &item.spec.targets);
             targets.fold(RoaringBitmap::new(), |all, target| all | index.select(&target.selector))
         } else {
             index.all().clone()
         };
-        let is_one = self.held.len() == 1 && catalog.boundaries.is_empty();
+        let is_one = self.held.len() == 1 && !is_open;
         Some(UnrenderedGap { clusters: clusters.into(), only: self.held.keys().next().filter(|_| is_one).cloned() })
     }
 
@@ -423,6 +439,7 @@ impl BundleGoalsBuilder<'_> {
         hub_guard: &Guard,
     ) -> Result<(BundleGoals, Vec<Defect>), Vec<Defect>> {
         let BundleRenderings { complete, mut templates, mut unrendered, late_checks, mut failures, .. } = found;
+        self.check_slips(complete.iter().chain(&templates))?;
         let mut contents = self.bind(&complete, &mut failures)?;
         templates.iter_mut().for_each(|(_, clusters)| *clusters -= failures.clusters());
         let generating = templates.iter().filter(|(template, _)| template.meta.is_template());
@@ -446,6 +463,26 @@ impl BundleGoalsBuilder<'_> {
         bundle.add_pending(templates, &generating, unrendered);
         bundle.per_cluster.has_late_checks = late_checks.has_full;
         Ok((bundle, failures.into_notes(self.inputs.common)))
+    }
+
+    /// Fails for unlisted variables and misspelt kinds, which only the rendered objects show.
+    fn check_slips<'r>(
+        &self,
+        rendered: impl Iterator<Item = &'r (&'r Rendering, RoaringBitmap)>,
+    ) -> Result<(), Vec<Defect>> {
+        let Inputs { catalog, common, .. } = self.inputs;
+        let protected = common.policy(catalog, self.item).ok().and_then(|policy| policy.guard.protected_kinds);
+        let protected = protected.unwrap_or_default();
+        let mut defects = BTreeSet::new();
+        for (rendering, clusters) in rendered.filter(|_| !common.is_probe()) {
+            let members = clusters.iter().filter_map(|number| self.clusters.by_number.get(&number));
+            let names = members.map(|cluster| cluster.name.as_str());
+            let unlisted = unlisted_variables(self.item, self.recipe, &rendering.meta, common, names);
+            defects.extend(unlisted.into_iter().filter(|defect| !defect.note));
+            defects.extend(kind_typos::defects(self.inputs, self.item, &protected, &rendering.meta));
+        }
+        let listed = Vec::from_iter(defects.into_iter().take(crate::limits::DEFECTS_PER_BUNDLE_MAX));
+        if listed.is_empty() { Ok(()) } else { Err(listed) }
     }
 
     /// Gives each cluster its variables, or adds it to `failures`. The error holds the bundle whichever clusters it hits.
@@ -603,6 +640,9 @@ impl BundleGoalsBuilder<'_> {
         let mut found = Vec::new();
         tables.retain(|(table, clusters)| {
             let mut problems = checker.problems(table);
+            if problems.is_empty() && !self.inputs.common.is_probe() {
+                problems.extend(checker.label_problems(table));
+            }
             problems.extend(extra.iter().filter_map(|used| Some(format!("extraImages: {}", problem(used, table)?))));
             problems.extend(ansible::variable_problems(self.recipe, meta, table));
             let Some(first) = problems.first() else { return true };

@@ -59,6 +59,31 @@ impl RecipeBuilder<'_> {
         is_in_nested_bundle(file, folder, self.boundaries) || is_vendored(file) || self.snapshot.declares(file)
     }
 
+    /// Whether a linked folder has files that `include` would match if it were an ordinary one.
+    fn has_included_files(&self, link: &str, inside: &str, include: &GlobSet) -> bool {
+        let Ok(target) = self.snapshot.resolve(link) else { return false };
+        let mut paths = self.snapshot.below(&target).filter_map(|(path, _)| relative(path, &target));
+        paths.any(|path| include.is_match(format!("{inside}/{path}")))
+    }
+
+    /// A pattern in `exclude` such as `drafts` or `./old.yaml`, which matches no file although it names included ones.
+    fn missed_exclusion(&self, files: &[InputFile], folder: &str) -> Option<Defect> {
+        self.item.spec.exclude.iter().enumerate().find_map(|(index, pattern)| {
+            let path = pattern.trim_start_matches("./").trim_matches('/');
+            if path.contains(['*', '?', '[', '{', '\\']) {
+                return None;
+            }
+            let full = join(folder, path)?;
+            let file = files.iter().find(|file| file.path == full || relative(&file.path, &full).is_some())?;
+            let correct = if file.path == full { path.to_owned() } else { format!("{path}/**") };
+            let message = format!(
+                "{pattern:?} in exclude matches no file, so {} would be deployed; write {correct:?}",
+                file.path
+            );
+            Some(self.item.defect(&format!("spec.exclude.{index}"), message))
+        })
+    }
+
     fn manifest_files(&self, folder: &str, build: &mut RecipeBuild) -> Result<Vec<InputFile>, Defect> {
         self.check_folder(folder)?;
         let spec = &self.item.spec;
@@ -87,9 +112,14 @@ impl RecipeBuilder<'_> {
             match (entry, include.is_match(inside)) {
                 (Entry::FolderLink, true) => return Step::Follow,
                 // Releases skipped such links, so following one unasked would deploy new objects with an upgrade.
-                (Entry::FolderLink, false) => build.notes.push(note(format!(
-                    "the linked folder is not deployed; add {inside:?} to the bundle's include or exclude"
-                ))),
+                (Entry::FolderLink, false) => {
+                    let message =
+                        format!("the linked folder is not deployed; add {inside:?} to the bundle's include or exclude");
+                    match self.has_included_files(path, inside, &include) {
+                        true => reader.defect(path, 0, &message),
+                        false => build.notes.push(note(message)),
+                    }
+                }
                 (Entry::BrokenLink(error), true) => reader.defect(path, 0, &error.to_string()),
                 (Entry::BrokenLink(error), false) => build.notes.push(note(error.to_string())),
                 (Entry::Stored(..), false) if is_linked && self.snapshot.has(path) => {}
@@ -105,6 +135,7 @@ impl RecipeBuilder<'_> {
             Step::Next
         });
         build.absorb(&mut reader);
+        build.defects.extend(self.missed_exclusion(&files, folder));
         let max = limits::CHART_SCANNED_PATHS_MAX;
         let message = format!("the bundle's symbolic links lead to more than {max} paths; link smaller folders");
         if is_complete { Ok(files) } else { Err(self.item.defect("spec.include", message)) }

@@ -19,6 +19,8 @@ use proto_model::{
 use proto_sops::EncryptedFile;
 use serde_json::{Value as Json, json};
 
+use super::literals::Literals;
+use super::object_labels::BoundLabel;
 use crate::removals::{Crd, Identities};
 use crate::source::encrypted::MERGE_KEY_RULES;
 use crate::source::kind_scope;
@@ -51,6 +53,9 @@ pub struct ObjectMeta {
     pub labels: BTreeMap<String, String>,
     /// Its references to variables, sorted. Not a set, whose first node alone takes more than the rest of this struct.
     pub uses: Box<[Use]>,
+    /// The `${…}` that binding leaves as they are.
+    pub literals: Literals,
+    pub bound_labels: Box<[BoundLabel]>,
     /// The apply and prune options from its annotations.
     pub policy: ObjectPolicy,
     /// Whether it is a hook that runs only when its bundle is removed.
@@ -218,6 +223,8 @@ impl ObjectMeta {
         let is_crd = identity.kind.is("apiextensions.k8s.io", proto_model::crd::KIND);
         Ok(Self {
             crd: is_crd.then(|| Arc::new(Crd::of(digest, &manifest))),
+            literals: Literals::of(&manifest, &identity.kind, &settings.binds),
+            bound_labels: BoundLabel::all(&manifest, &identity.kind),
             digest,
             identity,
             api_version,

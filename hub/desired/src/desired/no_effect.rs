@@ -1,33 +1,16 @@
 //! Finds policies that no bundle uses and labels that no cluster has, for `drover lint`. Either can remove a gate.
-//! They are notes, because a join token can add labels that Git does not show.
-
-use std::collections::{BTreeMap, BTreeSet};
-
-use proto_model::profile::is_fact;
+//! They are notes, because a join token can add labels that Git does not show. `label_typos` and the catalog's `slips`
+//! make defects of the clear cases.
 
 use super::variables::ClusterFacts;
-use crate::source::catalog::spec::EnrollGrant;
-use crate::source::catalog::{Catalog, DEFAULT_POLICY, Declared, Defect};
+use crate::source::catalog::known_labels::{KnownLabels, is_declarable};
+use crate::source::catalog::{Catalog, Declared, Defect, slips};
 use crate::source::selector::Selector;
 use crate::source::yaml::closest;
 
-/// The hub sets labels with this prefix.
-const OWN_PREFIX: &str = "drover.dev/";
-
 #[must_use]
 pub fn unused_policies(catalog: &Catalog) -> Vec<Defect> {
-    let own = catalog.bundles.values().map(|item| item.spec.rollout.as_deref().unwrap_or(DEFAULT_POLICY));
-    let mut used: BTreeSet<&str> = own.collect();
-    for source in catalog.sources.values() {
-        match &source.spec.may.rollouts {
-            Some(names) => used.extend(names.iter().map(String::as_str)),
-            None => used.extend([DEFAULT_POLICY]),
-        }
-    }
-    // The default is meant for bundles that are still to come.
-    used.extend(catalog.bundles.is_empty().then_some(DEFAULT_POLICY));
-    let unused = catalog.policies.values().filter(|policy| !used.contains(&*policy.name));
-    let notes = unused.map(|policy| {
+    let notes = slips::unused_policies(catalog).into_iter().map(|policy| {
         let name = &policy.name;
         let message = format!(
             "no bundle uses RolloutPolicy {name}, so it gates nothing; set `rollout: {name}` in a bundle, or remove it"
@@ -43,7 +26,8 @@ pub fn unknown_labels(catalog: &Catalog, root: &Catalog, clusters: &[ClusterFact
     if clusters.is_empty() {
         return Vec::new();
     }
-    let mut labels = LabelNotes::new(root, clusters);
+    let known = KnownLabels::new(root.clusters.values(), clusters.iter().map(|cluster| &cluster.labels));
+    let mut labels = LabelNotes { known, notes: Vec::new() };
     for item in catalog.bundles.values() {
         for (index, target) in item.spec.targets.iter().enumerate() {
             labels.selector(item, &format!("spec.targets.{index}"), &target.selector);
@@ -73,43 +57,31 @@ pub fn unknown_labels(catalog: &Catalog, root: &Catalog, clusters: &[ClusterFact
 }
 
 struct LabelNotes<'a> {
-    /// The values of each key.
-    known: BTreeMap<&'a str, BTreeSet<&'a str>>,
-    grants: Vec<&'a EnrollGrant>,
+    known: KnownLabels<'a>,
     notes: Vec<Defect>,
 }
 
-impl<'a> LabelNotes<'a> {
-    fn new(root: &'a Catalog, clusters: &'a [ClusterFacts]) -> Self {
-        let grants: Vec<_> = root.clusters.values().flat_map(|cluster| &cluster.spec.may_enroll).collect();
-        let mut known: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        let granted = grants.iter().flat_map(|grant| &grant.labels);
-        for (key, value) in clusters.iter().flat_map(|cluster| &cluster.labels).chain(granted) {
-            known.entry(key).or_default().insert(value);
-        }
-        for key in grants.iter().flat_map(|grant| grant.allowed_labels.keys()) {
-            known.entry(key).or_default();
-        }
-        Self { known, grants, notes: Vec::new() }
-    }
-
+impl LabelNotes<'_> {
     fn selector<S>(&mut self, item: &Declared<S>, parent: &str, selector: &Selector) {
         for (key, _, values) in selector.requirements() {
+            if self.known.requirement_typo(key, values).is_some() {
+                continue;
+            }
             self.key(item, parent, "selector", Some(key));
             values.iter().for_each(|value| self.value(item, parent, key, value));
         }
     }
 
     fn key<S>(&mut self, item: &Declared<S>, parent: &str, field: &str, key: Option<&str>) {
-        let Some(key) = key.filter(|key| !self.known.contains_key(key) && is_declarable(key)) else { return };
-        let advice = advice(closest(key, &Vec::from_iter(self.known.keys().copied())));
+        let Some(key) = key.filter(|key| !self.known.values.contains_key(key) && is_declarable(key)) else { return };
+        let advice = advice(closest(key, &Vec::from_iter(self.known.values.keys().copied())));
         let message = format!("no declared cluster has the label {key:?} of this {field}; {advice}");
         self.notes.push(item.defect(&format!("{parent}.{field}"), message).as_note());
     }
 
     fn value<S>(&mut self, item: &Declared<S>, parent: &str, key: &str, value: &str) {
-        let Some(values) = self.known.get(key).filter(|_| is_declarable(key)) else { return };
-        if values.contains(value) || self.grants.iter().any(|grant| grant.allows_label(key, value)) {
+        let Some(values) = self.known.values.get(key).filter(|_| is_declarable(key)) else { return };
+        if self.known.has_value(key, value) {
             return;
         }
         let values = Vec::from_iter(values.iter().copied());
@@ -125,11 +97,6 @@ impl<'a> LabelNotes<'a> {
             format!("no declared cluster has the value {value:?} for the label {key:?} of this selector; {advice}");
         self.notes.push(item.defect(&format!("{parent}.selector"), message).as_note());
     }
-}
-
-/// False for the keys that spokes and the hub supply.
-fn is_declarable(key: &str) -> bool {
-    !is_fact(key) && !key.starts_with(OWN_PREFIX)
 }
 
 fn advice(closest: Option<&str>) -> String {

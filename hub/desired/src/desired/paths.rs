@@ -28,6 +28,11 @@ pub(super) fn relative<'a>(file: &'a str, path: &str) -> Option<&'a str> {
     if path.is_empty() { Some(file) } else { file.strip_prefix(path)?.strip_prefix('/') }
 }
 
+/// The folders above a path, from the root inwards.
+pub(super) fn folders_above(path: &str) -> impl DoubleEndedIterator<Item = &str> {
+    std::iter::once("").chain(path.match_indices('/').map(|(end, _)| &path[..end]))
+}
+
 /// Whether `file` belongs to another bundle whose folder is nested in `path`.
 pub(super) fn is_in_nested_bundle(file: &str, path: &str, boundaries: &BTreeSet<String>) -> bool {
     let mut directory = file;

@@ -43,6 +43,8 @@ pub struct Recipe {
     pub decryption_key: Option<String>,
     /// Whether a symbolic link was met while collecting its files.
     pub(super) follows_links: bool,
+    /// The names of all `${…}` in its values files, listed or not.
+    pub(super) names_in_values: BTreeSet<String>,
 }
 
 /// An engine and the files that it reads.
@@ -171,6 +173,12 @@ impl Recipe {
         own.chain(self.overrides.iter().flat_map(|extra| extra.files.iter().chain(extra.additions.other_files())))
     }
 
+    /// The matches of its paths with variables that have a defect, and so list no files.
+    pub(super) fn invalid_matches(&self) -> impl Iterator<Item = &String> {
+        let matches = self.choices.iter().flat_map(|choice| &choice.matches);
+        matches.filter(|(_, input)| input.is_err()).map(|(path, _)| path)
+    }
+
     /// Whether the bundle has no manifests, chart or kustomization.
     #[must_use]
     pub fn has_no_files(&self) -> bool {
@@ -242,6 +250,7 @@ impl RecipeBuild {
         self.defects.append(&mut reader.defects);
         self.scanned_paths += reader.scanned_paths;
         self.recipe.follows_links |= reader.has_links;
+        self.recipe.names_in_values.append(&mut reader.names_in_values);
     }
 }
 

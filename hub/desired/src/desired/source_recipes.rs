@@ -26,6 +26,8 @@ pub struct SourceRecipes {
     pub needed_files: BTreeSet<String>,
     /// The remote content that the files of bundles name, for `drover lock`.
     pub remotes: Remotes,
+    /// Whether the source has unread manifests that hold no bundle. They may declare objects that a bundle has lost.
+    pub has_stray_manifests: bool,
 }
 
 /// Builds a recipe for each bundle that is not held.

@@ -6,7 +6,8 @@ use proto_model::bind::{BindError, Problem, Use, check_value};
 use proto_model::{Variables, limits};
 
 use super::early_binding::NeededVariable;
-use super::meta::VariantMeta;
+use super::meta::{ObjectMeta, VariantMeta};
+use super::object_labels::BoundLabel;
 use super::sops;
 
 /// Describes each needed variable that is missing or invalid in `table`.
@@ -28,6 +29,8 @@ pub(super) struct VariableChecker<'a> {
     meta: &'a VariantMeta,
     /// One reference for each distinct requirement, so that a valid table costs no pass over the objects.
     distinct: Vec<&'a Use>,
+    /// One label for each distinct text.
+    labels: Vec<(&'a ObjectMeta, &'a BoundLabel)>,
     binds_identities: bool,
     /// The references of the object that has the most.
     references_max: usize,
@@ -39,8 +42,12 @@ impl<'a> VariableChecker<'a> {
         let uses = meta.objects.iter().flat_map(|object| &object.uses);
         let distinct = uses.filter(|used| seen.insert((used.name.clone(), used.form, used.has_default))).collect();
         let references = meta.objects.iter().map(|object| object.uses.iter().map(|used| used.count as usize).sum());
+        let labels =
+            meta.objects.iter().flat_map(|object| object.bound_labels.iter().map(move |label| (object, label)));
+        let mut templates = BTreeSet::new();
         Self {
             meta,
+            labels: labels.filter(|&(_, label)| templates.insert(&label.template)).collect(),
             distinct,
             references_max: references.max().unwrap_or_default(),
             binds_identities: meta.binds_identities(),
@@ -63,6 +70,13 @@ impl<'a> VariableChecker<'a> {
             found.extend(name_collisions(self.meta, table));
         }
         found
+    }
+
+    /// The labels that are invalid after binding.
+    pub(super) fn label_problems(&self, table: &Variables) -> impl Iterator<Item = String> {
+        self.labels.iter().filter_map(move |(object, label)| {
+            Some(format!("{}: {}", object.identity, label.problem(table, &self.meta.binds)?))
+        })
     }
 
     /// The sizes that a spoke refuses.

@@ -65,6 +65,7 @@ pub struct SharedDeclarations<'a> {
     lacks_withheld_goals: bool,
     /// Whether an error in Git holds the whole bundle, whichever clusters it hits.
     holds_bundles: bool,
+    is_probe: bool,
 }
 
 impl<'a> SharedDeclarations<'a> {
@@ -100,6 +101,32 @@ impl<'a> SharedDeclarations<'a> {
     #[must_use]
     pub fn isolating_failures(self) -> Self {
         Self { holds_bundles: false, ..self }
+    }
+
+    /// For `import`, which renders content without its variables to find the references in it.
+    #[must_use]
+    pub fn probing(self) -> Self {
+        Self { is_probe: true, ..self }
+    }
+
+    /// Whether references to unlisted variables are expected.
+    pub(super) fn is_probe(&self) -> bool {
+        self.is_probe
+    }
+
+    pub(super) fn clusters(&self) -> impl Iterator<Item = &'a Declared<ClusterSpec>> + Clone {
+        self.clusters.values().copied()
+    }
+
+    /// The names in all variable sets, and in the declarations of these clusters.
+    pub(super) fn variable_names<'n>(&self, clusters: impl Iterator<Item = &'n str>) -> BTreeSet<&'a str> {
+        let own =
+            clusters.filter_map(|name| self.clusters.get(name).copied()).flat_map(|item| item.spec.variables.keys());
+        let sets = self.variable_sets.iter().copied().map(|set| &set.spec);
+        let shared = sets.flat_map(|set| set.variables.keys().chain(&set.from_cluster).chain(&set.from_secret));
+        let mut names = BTreeSet::new();
+        names.extend(own.chain(shared).map(String::as_str));
+        names
     }
 
     /// For a hub at this fleet level. Withheld goals came with supplied variables.

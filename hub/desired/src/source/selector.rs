@@ -112,6 +112,11 @@ impl Selector {
 }
 
 impl Operator {
+    /// Whether it selects the clusters that lack the label.
+    pub(crate) fn is_negative(self) -> bool {
+        matches!(self, Self::NotIn | Self::DoesNotExist)
+    }
+
     fn accepts(self, found: Option<&String>, values: &[String]) -> bool {
         match self {
             Self::In => found.is_some_and(|value| values.contains(value)),

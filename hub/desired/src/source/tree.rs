@@ -165,20 +165,6 @@ pub fn is_declaration(path: &str) -> bool {
     stem.is_some_and(|stem| stem == "drover" || stem.ends_with(".drover")) && !is_vendored(path)
 }
 
-/// Whether a file's name suggests declarations or manifests, even with a slip such as `freeze.yaml.bak`.
-#[must_use]
-pub fn has_data_name(path: &str) -> bool {
-    let name = path.rsplit('/').next().unwrap_or(path).to_lowercase();
-    !name.contains('.') || ["drover", ".yaml", ".yml", ".json", ".txt"].iter().any(|part| name.contains(part))
-}
-
-/// Whether a file is documentation or a script, which may quote declarations and manifests.
-#[must_use]
-pub fn is_prose(path: &str) -> bool {
-    let path = path.to_lowercase();
-    [".md", ".rst", ".adoc", ".sh"].iter().any(|end| path.ends_with(end))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -20,6 +20,9 @@ pub enum Gate {
 /// Checks that the schedule and time zone are valid and that the window opens at some time.
 pub fn check(window: &Window) -> Result<(), String> {
     let (schedule, _) = parse(window)?;
+    if window.duration.secs == 0 {
+        return Err("duration must be longer than 0, or the window would never open".into());
+    }
     // The start is arbitrary: a schedule that matches at all does so within a few years.
     let since = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
     let never = |_| format!("schedule {:?} never matches, so the window would never open", window.schedule);
@@ -50,6 +53,9 @@ pub fn open_until(windows: &[Window], unix_millis: u64) -> Option<u64> {
 fn window_gate(window: &Window, unix_millis: u64) -> Gate {
     if window_end(window, unix_millis).is_some() {
         return Gate::Open;
+    }
+    if window.duration.secs == 0 {
+        return Gate::Closed(None);
     }
     let next =
         parse_at(window, unix_millis).and_then(|(schedule, now)| schedule.find_next_occurrence(&now, false).ok());
@@ -139,6 +145,9 @@ mod tests {
         let never = window("0 0 30 2 *", 60, "UTC");
         assert!(check(&never).is_err_and(|why| why.contains("never matches")));
         assert_eq!(gate(&[never], at("2026-03-01T02:30:00Z")), Gate::Closed(None));
+        let empty = window("30 2 * * *", 0, "UTC");
+        assert!(check(&empty).is_err_and(|why| why.contains("longer than 0")));
+        assert_eq!(gate(&[empty], at("2026-03-01T02:30:00Z")), Gate::Closed(None));
         assert_eq!(check(&window("0 0 29 2 *", 60, "UTC")), Ok(()));
     }
 

@@ -20,7 +20,9 @@ pub(crate) fn pack(input: &RenderInput, files: &[AnsibleFile], read: Read<'_>) -
     let listed = input.settings.ansible.as_ref().map_or(&[][..], |playbooks| &playbooks.encrypted_vars);
     let files = links::resolve(files, &contents)?;
     let (mut objects, mut defects, mut total) = (Vec::new(), Vec::new(), 0);
-    let mut notes = project_notes(input, &files, &contents);
+    let (mut notes, refusals): (Vec<_>, Vec<_>) =
+        project_findings(input, &files, &contents).into_iter().partition(|defect| defect.note);
+    defects.extend(refusals);
     for file in &files {
         let Some(bytes) = contents.get(&file.source) else { continue };
         let mut bytes = Cow::Borrowed(&**bytes);
@@ -56,8 +58,8 @@ pub(crate) fn pack(input: &RenderInput, files: &[AnsibleFile], read: Read<'_>) -
     Ok(Rendered { variant, objects, meta, notes, ..Rendered::default() })
 }
 
-/// Notes on an inventory that only an `ansible.cfg` names, and on the first file with ansible-vault content.
-fn project_notes(input: &RenderInput, files: &[AnsibleFile], contents: &Files) -> Vec<Defect> {
+/// Reports an inventory that only an `ansible.cfg` names, and the first file with ansible-vault content.
+fn project_findings(input: &RenderInput, files: &[AnsibleFile], contents: &Files) -> Vec<Defect> {
     let bytes = |file: &AnsibleFile| contents.get(&file.source).map_or(&[][..], |bytes| &**bytes);
     let config = |folder: &str| {
         let path = input::join(folder, project::CONFIG_FILE);
@@ -69,7 +71,10 @@ fn project_notes(input: &RenderInput, files: &[AnsibleFile], contents: &Files) -
         None => Some((config(playbooks.playbook.rsplit_once('/')?.0)?, UNREAD_CONFIG)),
     });
     let vault = files.iter().find(|file| project::has_vault_content(&file.path, bytes(file))).map(|file| (file, VAULT));
-    inventory.into_iter().chain(vault).map(|(file, note)| at_file(&file.source, note).as_note().sanitized()).collect()
+    let found = inventory.into_iter().chain(vault);
+    found
+        .map(|(file, text)| Defect { note: text != UNREAD_CONFIG, ..at_file(&file.source, text).sanitized() })
+        .collect()
 }
 
 const CONFIG_INVENTORY: &str = "the file names an inventory, but a spoke's --inventory overrides it, and a spoke of an earlier \

@@ -9,15 +9,18 @@ use hub_desired::source::catalog::Defect;
 use hub_desired::source::kind_scope::{self, Scope};
 use hub_desired::source::yaml::{self, Data, Node};
 use proto_model::object::identity;
-use proto_model::{GroupKind, Identity, Object};
+use proto_model::{GroupKind, Identity, Object, bind};
 use serde_json::Value as Json;
 
 use crate::engine::input;
 use crate::error::{at_file, hold_bundle, truncate_defects};
 use crate::limits;
 use crate::manifest::document::{self, Manifest};
-use crate::manifest::{crds, hooks, validate};
+use crate::manifest::{crds, hooks, labels, validate};
 use crate::rendered::Rendered;
+
+const IGNORED_OPT_OUT: &str = "`substitute: disabled` has no effect, so its variables would be replaced; set \
+                               `variableSyntax: flux` in the bundle, or the annotation `drover.dev/bind: disabled`";
 
 /// Renders a bundle of plain manifests. `read` returns the content of a file.
 pub fn render(input: &RenderInput, read: impl Fn(&str) -> Option<Arc<[u8]>> + Sync) -> Result<Rendered, Vec<Defect>> {
@@ -50,9 +53,15 @@ pub(crate) fn finish(
         };
         validate::check(document, &kind, &mut defects);
         let manifest = clean(document.node.to_json(), &kind, input.settings.namespace.as_deref(), &scopes);
+        labels::check(input, document, (&manifest, &kind), &mut defects);
+        defects.extend(crate::manifest::notes::misspelt_kind(document));
         note_duplicate(document, &manifest, &mut seen, &mut defects);
         match Object::new(&manifest) {
             Ok(object) => match ObjectMeta::of(&input.settings, &object) {
+                Ok(meta) if !meta.uses.is_empty() && bind::disables_substitution(&manifest) => {
+                    let message = format!("{}: {IGNORED_OPT_OUT}", document.display_name());
+                    defects.push(document.defect(["metadata"], message));
+                }
                 Ok(meta) => {
                     metas.push(meta);
                     objects.push(object);

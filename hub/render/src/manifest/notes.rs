@@ -1,4 +1,4 @@
-//! Notes on a manifest that a cluster will refuse, or will not treat as its author meant.
+//! Notes and defects on a manifest that a cluster will refuse, or will not treat as its author meant.
 
 use hub_desired::desired::{Engine, RenderInput};
 use hub_desired::source::catalog::Defect;
@@ -19,13 +19,9 @@ pub(crate) fn of(input: &RenderInput, manifest: &Manifest) -> Option<Defect> {
     if let Some(message) = removed_api(input, api_version, kind) {
         return note(&["apiVersion"], message);
     }
-    if let Some((known_version, known_kind)) = builtin_apis::near_miss(api_version, kind) {
-        let advice = match (known_version == api_version, known_kind == kind) {
-            (true, _) => format!("`kind: {known_kind}`"),
-            (false, true) => format!("`apiVersion: {known_version}`"),
-            (false, false) => format!("`apiVersion: {known_version}` and `kind: {known_kind}`"),
-        };
-        return note(&["kind"], format!("Kubernetes has no such kind in {api_version}; write {advice}"));
+    // The object keeps its identity, and a later release of Kubernetes may have that version.
+    if let Some((known, _)) = builtin_apis::near_miss(api_version, kind).filter(|_| misspelt_kind(manifest).is_none()) {
+        return note(&["kind"], format!("Kubernetes has no such kind in {api_version}; write `apiVersion: {known}`"));
     }
     let replace = ["metadata", "annotations", REPLACE];
     if text(&replace).is_some_and(|value| value != "never")
@@ -36,6 +32,25 @@ pub(crate) fn of(input: &RenderInput, manifest: &Manifest) -> Option<Defect> {
         return note(&replace, message);
     }
     None
+}
+
+/// No cluster has such a kind, and the object with the right one would count as removed.
+pub(crate) fn misspelt_kind(manifest: &Manifest) -> Option<Defect> {
+    let text = |field: &str| manifest.node.get(field).and_then(Node::text);
+    let (api_version, kind) = (text("apiVersion")?, text("kind")?);
+    let (known_version, known_kind) = builtin_apis::near_miss(api_version, kind)?;
+    if GroupKind::of(api_version, kind) == GroupKind::of(known_version, known_kind)
+        || builtin_apis::removed_in(api_version, kind).is_some()
+    {
+        return None;
+    }
+    let advice = match (known_version == api_version, known_kind == kind) {
+        (true, _) => format!("`kind: {known_kind}`"),
+        (false, true) => format!("`apiVersion: {known_version}`"),
+        (false, false) => format!("`apiVersion: {known_version}` and `kind: {known_kind}`"),
+    };
+    let name = manifest.display_name();
+    Some(manifest.defect(["kind"], format!("{name}: Kubernetes has no such kind in {api_version}; write {advice}")))
 }
 
 /// A chart can choose its API by the Kubernetes version, so only the removals up to that version count for it.

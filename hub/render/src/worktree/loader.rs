@@ -1,10 +1,11 @@
-//! Finds the files that a tree needs, and parses its declarations again only if ignored files matter.
+//! Finds the files that a tree needs.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use hub_desired::desired::{InputFile, RecipePasses};
-use hub_desired::source::catalog::{Cache, Catalog, Parsed, parse_within};
+use hub_desired::desired::{InputFile, RecipePasses, UnreadFiles};
+use hub_desired::source::catalog::{Cache, Catalog, Parsed};
+use hub_desired::source::inventory::Inventory;
 use hub_desired::source::tree::{Snapshot, is_declaration};
 use proto_model::Digest;
 
@@ -15,21 +16,31 @@ use crate::renderer::Renderer;
 pub struct Loader<'a> {
     role: &'a SourceRole,
     renderer: &'a Renderer,
-    last: Option<&'a Catalog>,
     parsed: Parsed,
-    /// Set until the ignored files that may declare a missing RolloutPolicy or Freeze have been searched.
-    pending_search: Option<Cache>,
+    unread: UnreadFiles,
     passes: RecipePasses,
 }
 
 impl<'a> Loader<'a> {
     /// `snapshot` must have the content of the declarations. `last` supplies the last valid version of invalid ones.
+    /// It looks for no unread files.
     #[must_use]
     pub fn new(snapshot: &Snapshot, role: &'a SourceRole, last: Option<&'a Catalog>, renderer: &'a Renderer) -> Self {
-        let mut cache = Cache::default();
-        let parsed = parse_within(snapshot, &role.source, role.may.as_ref(), last, &mut cache);
-        let pending_search = Some(cache).filter(|cache| !cache.searched_files().is_empty());
-        Self { role, renderer, last, parsed, pending_search, passes: RecipePasses::default() }
+        Self::with_inventory(snapshot, Inventory::default(), role, last, renderer)
+    }
+
+    /// Like [`Self::new`], and makes defects of the files in `inventory` that nothing reads.
+    #[must_use]
+    pub fn with_inventory(
+        snapshot: &Snapshot,
+        inventory: Inventory,
+        role: &'a SourceRole,
+        last: Option<&Catalog>,
+        renderer: &'a Renderer,
+    ) -> Self {
+        let mut unread = UnreadFiles::new(inventory);
+        let parsed = unread.parse(snapshot, &role.source, role.may.as_ref(), last, &mut Cache::default());
+        Self { role, renderer, parsed, unread, passes: RecipePasses::default() }
     }
 
     /// Reads a folder, with the content of every file that rendering needs.
@@ -42,7 +53,7 @@ impl<'a> Loader<'a> {
         let mut snapshot = tree::paths(path)?;
         let declarations = snapshot.files.keys().filter(|path| is_declaration(path)).cloned().collect();
         tree::read(path, &mut snapshot, declarations)?;
-        let mut loader = Self::new(&snapshot, role, last, renderer);
+        let mut loader = Self::with_inventory(&snapshot, tree::inspect(path, &snapshot), role, last, renderer);
         loop {
             let needed = loader.needed_files(&snapshot);
             if needed.is_empty() {
@@ -54,14 +65,6 @@ impl<'a> Loader<'a> {
 
     /// The files whose content is needed and has not been requested yet. Once there are none, call [`Self::finish`].
     pub fn needed_files(&mut self, snapshot: &Snapshot) -> BTreeSet<String> {
-        if let Some(cache) = &mut self.pending_search {
-            let unread = cache.searched_files() - &snapshot.requested;
-            if !unread.is_empty() {
-                return unread;
-            }
-            self.parsed = parse_within(snapshot, &self.role.source, self.role.may.as_ref(), self.last, cache);
-            self.pending_search = None;
-        }
         let wanted = self.passes.next(&self.parsed.catalog, snapshot, recipe_options(self.renderer));
         if !wanted.needed_files.is_empty() {
             return wanted.needed_files;
@@ -81,6 +84,6 @@ impl<'a> Loader<'a> {
     }
 
     pub(super) fn evaluate(self, snapshot: &Snapshot, before: Option<&Worktree>, only: Option<&str>) -> Worktree {
-        Worktree::evaluate((snapshot, self.parsed), self.role, before, only, self.renderer)
+        Worktree::evaluate((snapshot, self.parsed, self.unread), self.role, before, only, self.renderer)
     }
 }

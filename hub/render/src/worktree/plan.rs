@@ -170,7 +170,8 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
 fn new_notes(before: &Worktree, after: &Worktree) -> Vec<Defect> {
     let notes = |tree: &Worktree| {
         let of_renderings = tree.by_input.values().flat_map(|rendered| &rendered.notes);
-        BTreeSet::from_iter(of_renderings.chain(&tree.unread_notes).cloned().chain(tree.unmatched_entries()))
+        let of_files = tree.source_recipes.defects.iter().filter(|defect| defect.note);
+        BTreeSet::from_iter(of_renderings.chain(of_files).cloned().chain(tree.unmatched_entries()))
     };
     let mut new = notes(after);
     if !new.is_empty() {

@@ -26,6 +26,7 @@ pub struct SourceRole {
     pub(super) facts: BTreeMap<String, String>,
     pub(super) fleet: BTreeMap<String, FleetCluster>,
     pub(super) isolates_failures: bool,
+    pub(super) is_probe: bool,
 }
 
 /// A cluster's labels, facts and variables, as the hub has them.
@@ -52,6 +53,7 @@ impl Default for SourceRole {
     fn default() -> Self {
         Self {
             isolates_failures: false,
+            is_probe: false,
             source: SOURCE.into(),
             root: None,
             may: None,
@@ -93,6 +95,12 @@ impl SourceRole {
     #[must_use]
     pub fn isolating_failures(self) -> Self {
         Self { isolates_failures: true, ..self }
+    }
+
+    /// For `import`, which renders content without its variables to find the references in it.
+    #[must_use]
+    pub fn probing(self) -> Self {
+        Self { is_probe: true, ..self }
     }
 
     #[must_use]

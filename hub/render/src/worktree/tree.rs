@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use hub_desired::source::inventory::Inventory;
 use hub_desired::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules, path_of};
 
 use crate::limits;
@@ -85,6 +86,18 @@ fn modules(root: &Path) -> Submodules {
     let is_small = fs::metadata(&file).is_ok_and(|found| found.len() <= limits::FILE_BYTES_MAX as u64);
     let bytes = if is_small { fs::read(&file).unwrap_or_default() } else { Vec::new() };
     Submodules::read(&bytes, &folder)
+}
+
+/// Looks at each file that may be a manifest or a declaration. One that cannot be read is neither.
+pub(super) fn inspect(root: &Path, snapshot: &Snapshot) -> Inventory {
+    let mut inventory = Inventory::default();
+    for path in inventory.outdated(snapshot, None) {
+        let full_path = root.join(&path);
+        if fs::metadata(&full_path).is_ok_and(|found| found.len() <= limits::FILE_BYTES_MAX as u64) {
+            inventory.inspect(&path, &fs::read(full_path).unwrap_or_default());
+        }
+    }
+    inventory
 }
 
 /// Reads the content of `paths`. As in the hub, files over the size limit get none, and a link gets the path that it names.

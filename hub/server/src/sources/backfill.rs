@@ -208,7 +208,10 @@ impl Job<'_> {
     }
 
     async fn compile(&mut self, commit: &str, mirror: PathBuf) -> Result<Checkout, SourceError> {
-        let options = CompileOptions::of(self.service, self.spec, mirror.clone());
+        let options = CompileOptions {
+            ignores_unread_files: true,
+            ..CompileOptions::of(self.service, self.spec, mirror.clone())
+        };
         let next = Box::pin(self.compiled.take().unwrap_or_default().next(options, commit, None)).await;
         next.map(|(compiled, recipes)| Checkout { compiled, recipes, mirror })
     }

@@ -10,7 +10,7 @@ use std::mem::take;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use hub_desired::desired::{RecipeOptions, RecipePasses, SourceRecipes};
+use hub_desired::desired::{RecipeOptions, RecipePasses, SourceRecipes, UnreadFiles};
 use hub_desired::source::catalog::spec::May;
 use hub_desired::source::catalog::{self, Catalog, Defect};
 use hub_desired::source::tree::{Changes, Snapshot};
@@ -34,6 +34,8 @@ pub(super) struct CompileOptions {
     pub(super) decryption_key: Option<String>,
     /// The limit for all files that are loaded to build recipes.
     pub(super) loaded_bytes_max: u64,
+    /// For a commit that clusters have run already, which its unread files must not hold afterwards.
+    pub(super) ignores_unread_files: bool,
 }
 
 impl CompileOptions {
@@ -49,6 +51,7 @@ impl CompileOptions {
             is_local: state.fleet().sources().get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url)),
             decryption_key: spec.decryption_key.clone(),
             loaded_bytes_max: limits::BUILD_FILES_BYTES_MAX as u64,
+            ignores_unread_files: false,
         }
     }
 }
@@ -66,6 +69,7 @@ pub(super) struct Compilation {
     /// The catalog that supplied the last valid versions.
     fallback: Option<Arc<Catalog>>,
     passes: RecipePasses,
+    unread: UnreadFiles,
     /// The remaining limit after the files loaded for `passes`, over all commits.
     free_bytes: u64,
     /// Whether a file did not fit. Which bundles that holds depends on all of them.
@@ -85,24 +89,19 @@ impl Compilation {
         }
         let CompileOptions { mirror, path, .. } = &self.options;
         (self.tree, self.changes) = hub_git::read_declarations(mirror, commit, path, take(&mut self.tree)).await?;
+        if !self.options.ignores_unread_files {
+            let (snapshot, inventory) = (&self.tree.snapshot, take(&mut self.unread.inventory));
+            self.unread.inventory = hub_git::inspect(mirror, snapshot, self.changes.as_ref(), inventory).await?;
+        }
         let mut reuses_recipes = self.changes.is_some() && !self.is_over_limit;
         let before = Arc::clone(&self.catalog);
-        let parsing = spawn_blocking(move || {
-            self.parse(fallback);
-            self
-        });
-        let mut this = parsing.await.map_err(|_| Panicked("parsing"))?;
-        this.load_searched_files().await?;
         let first_pass = spawn_blocking(move || {
-            if !this.parsed_files.searched_files().is_empty() {
-                this.parse(this.fallback.clone());
-                this.unload_files();
+            self.parse(fallback);
+            match self.changes.as_ref().filter(|_| reuses_recipes) {
+                Some(changes) => self.passes.switch_commit(&before, &self.catalog, changes),
+                None => self.discard_recipes(),
             }
-            match this.changes.as_ref().filter(|_| reuses_recipes) {
-                Some(changes) => this.passes.switch_commit(&before, &this.catalog, changes),
-                None => this.discard_recipes(),
-            }
-            this.pass()
+            self.pass()
         });
         let (mut this, mut recipes) = first_pass.await.map_err(|_| Panicked("parsing"))?;
         // Files can refer to further files. The nesting limit of charts and kustomizations bounds this loop.
@@ -147,37 +146,22 @@ impl Compilation {
         self.tree.defects.iter().chain(&self.catalog_defects).cloned().collect()
     }
 
-    /// Loads the ignored files that may declare a missing RolloutPolicy or Freeze, within the limits of declarations.
-    async fn load_searched_files(&mut self) -> Result<(), SourceError> {
-        let searched = self.parsed_files.searched_files();
-        if searched.is_empty() {
-            return Ok(());
-        }
-        let (mirror, snapshot) = (&self.options.mirror, &mut self.tree.snapshot);
-        let mut sizes = sizes(mirror, snapshot, searched).await?;
-        sizes.retain(|_, size| *size <= limits::DECLARATION_BYTES_MAX as u64);
-        let (paths, _) = first_within(sizes.keys().cloned().collect(), &sizes, limits::DECLARATIONS_BYTES_MAX as u64);
-        hub_git::fill(mirror, snapshot, &paths).await?;
-        snapshot.requested.extend(paths);
-        Ok(())
-    }
-
     fn parse(&mut self, fallback: Option<Arc<Catalog>>) {
         let address = fallback.as_ref().map(Arc::as_ptr);
         // A catalog without defects takes nothing from itself.
         let has_same_fallback = address == self.fallback.as_ref().map(Arc::as_ptr)
             || address == Some(Arc::as_ptr(&self.catalog)) && self.catalog_defects.iter().all(|defect| defect.note);
         self.fallback = fallback;
-        let reads_only_declarations = self.parsed_files.searched_files().is_empty();
+        let has_same_inventory = self.options.ignores_unread_files || !self.unread.inventory.has_changed();
         if has_same_fallback
-            && reads_only_declarations
+            && has_same_inventory
             && self.changes.as_ref().is_some_and(|changes| !changes.affects_declarations())
         {
             return;
         }
         let (source, may) = (&self.options.source, self.options.permissions.as_ref());
         let parsed =
-            catalog::parse_within(&self.tree.snapshot, source, may, self.fallback.as_deref(), &mut self.parsed_files);
+            self.unread.parse(&self.tree.snapshot, source, may, self.fallback.as_deref(), &mut self.parsed_files);
         // Later steps recognize an unchanged catalog by its address.
         let unchanged = self.fallback.clone().filter(|fallback| **fallback == parsed.catalog);
         self.catalog = unchanged.unwrap_or_else(|| Arc::new(parsed.catalog));
@@ -187,7 +171,10 @@ impl Compilation {
     fn pass(mut self: Box<Self>) -> (Box<Self>, SourceRecipes) {
         let CompileOptions { kube_version, is_local, decryption_key, .. } = &self.options;
         let rules = RecipeOptions { kube_version, is_local: *is_local, decryption_key: decryption_key.as_deref() };
-        let recipes = self.passes.next(&self.catalog, &self.tree.snapshot, rules);
+        let mut recipes = self.passes.next(&self.catalog, &self.tree.snapshot, rules);
+        if recipes.needed_files.is_empty() {
+            self.unread.enforce(&self.catalog, &self.tree.snapshot, &mut recipes);
+        }
         (self, recipes)
     }
 

@@ -37,7 +37,7 @@ pub(crate) fn work_in_manifests() -> Result<()> {
     let root = source.path();
     link(root, "app/a.yaml", "../testdata/file.yaml")?;
     link(root, "app/more", "../testdata/folder")?;
-    check(root, "object ConfigMap/file\nabsent ConfigMap/folder\nnote app/more: the linked folder is not deployed")?;
+    check(root, "defect app/more: the linked folder is not deployed")?;
     write(root, "testdata/patch.yaml", &config_map("folder", "patched"))?;
     link(root, "patch", "testdata/patch.yaml")?;
     declare(root, "path: more, patches: [{path: ../../patch}]")?;

@@ -22,6 +22,8 @@ mod repositories;
 mod sample;
 mod sandbox;
 mod slips;
+mod unlisted;
+mod unread;
 mod values;
 
 use std::process::ExitCode;
@@ -83,11 +85,17 @@ fn all_trials() -> Vec<Trial> {
             missing_file_holds_only_its_cluster, equal_inputs_render_once, chooses_overlays_and_components,
             only_git_chooses_a_file_in_the_source;
         slips:
-            notes_gates_without_effect, refusals_name_their_cause, notes_slips_in_objects, explains_charts,
+            notes_gates_without_effect, refuses_gates_that_a_slip_removes, refusals_name_their_cause, notes_slips_in_objects, explains_charts,
             drops_the_revision_of_an_exported_deployment, notes_label_values_that_no_cluster_has,
             notes_kinds_that_match_nothing, notes_kinds_that_no_cluster_serves, a_protected_kind_is_not_recreated,
-            notes_manifests_that_nothing_reads, notes_a_name_with_the_revision, overrides_add_api_versions,
+            notes_a_name_with_the_revision, overrides_add_api_versions,
             finds_a_submodule_that_is_not_checked_out;
+        unread:
+            a_stray_manifest_is_a_defect, ordinary_files_need_no_setting, each_place_has_an_exclusion,
+            holds_only_the_bundles_around_a_file, a_pattern_that_misses_its_folder_is_a_defect;
+        unlisted:
+            an_unlisted_variable_is_a_defect, programs_keep_their_own_references, an_invalid_label_is_a_defect,
+            a_marker_that_protects_nothing_is_a_defect;
         helm_runs:
             runs_once_if_nothing_random_is_reached, finds_hidden_random_calls;
         bad_kustomizations:

@@ -13,21 +13,51 @@ fn plain(spec: &str) -> Result<Sample> {
 }
 
 pub(crate) fn notes_gates_without_effect() -> Result<()> {
-    let sample = plain("overrides: [selector: {matchLabels: {contry: de}}]")?;
+    let sample = plain("overrides: [selector: {matchLabels: {zone: de}}]")?;
     let policy = |waves: &str| sample.declare("RolloutPolicy", "careful", "", &format!("waves: [{waves}]"));
     policy("{approval: required}")?;
     sample.check(&[
         "note no bundle uses RolloutPolicy careful",
-        "note \"contry\" of this selector; did you mean \"country\"?",
+        "note \"zone\" of this selector; correct it, unless a join token sets it",
     ])?;
     sample.bundle("app", "rollout: careful")?;
     sample.check(&[])?;
     policy("{groupBy: regoin}")?;
-    sample.check(&["note \"regoin\" of this groupBy; did you mean \"region\"?"])?;
+    sample.check(&["defect \"regoin\" of this groupBy; write \"region\""])?;
     policy("{name: all}, {approval: required}")?;
+    sample.check(&["defect wave 2 gates no cluster, because wave 1 takes all that are left"; 2])?;
+    policy("{take: 1}, {approval: required}")?;
     sample.check(&["note its approval gates no cluster: earlier waves take all"])?;
     sample.declare("Cluster", "two", "", "variabels: {}")?;
     sample.check(&["defect did you mean \"variables\""])
+}
+
+pub(crate) fn refuses_gates_that_a_slip_removes() -> Result<()> {
+    let window = "[{schedule: '0 2 * * *', duration: 0h}]";
+    let not_in = "selector: {matchExpressions: [{key: contry, operator: NotIn, values: [de]}]}";
+    for (kind, name, spec, defect) in [
+        (
+            "RolloutPolicy",
+            "defualt",
+            "waves: [approval: required]".to_owned(),
+            "RolloutPolicy defualt, which seems meant",
+        ),
+        ("Cluster", "two", format!("maintenance: {window}"), "duration must be longer than 0"),
+        ("RolloutPolicy", "night", format!("waves: [windows: {window}]"), "duration must be longer than 0"),
+        (
+            "Source",
+            "team",
+            format!("url: 'https://example.com/a.git', may: {{namespaces: [a], clusters: {{{not_in}}}}}"),
+            "write \"country\"",
+        ),
+    ] {
+        let sample = plain("")?;
+        sample.declare(kind, name, "", &spec)?;
+        sample.check(&[&format!("defect {defect}")])?;
+    }
+    let sample = plain("variables: {replicas: 1}")?;
+    sample.declare("Cluster", "one", "", "variables: {replicsa: 3}")?;
+    sample.check(&["defect no bundle has \"replicsa\" in spec.variables; write \"replicas\""])
 }
 
 pub(crate) fn refusals_name_their_cause() -> Result<()> {
@@ -48,9 +78,10 @@ pub(crate) fn refusals_name_their_cause() -> Result<()> {
 
 pub(crate) fn notes_slips_in_objects() -> Result<()> {
     let sample = plain("variables: {replicas: 2}")?;
-    sample
-        .write("app/a.yaml", &config_map("app", "${replicas} ${replicas | int}").replace("ConfigMap", "CONFIGMAP"))?;
-    sample.check(&["note has spaces, so it is not replaced; write ${replicas|int}", "note write `kind: ConfigMap`"])
+    sample.write("app/a.yaml", &config_map("app", "${replicas} ${replicas | int}"))?;
+    sample.check(&["defect ${replicas} has spaces, so it is not replaced"])?;
+    sample.write("app/a.yaml", &config_map("app", "${replicas}").replace("ConfigMap", "CONFIGMAP"))?;
+    sample.check(&["defect write `kind: ConfigMap`"])
 }
 
 pub(crate) fn explains_charts() -> Result<()> {
@@ -74,15 +105,18 @@ pub(crate) fn drops_the_revision_of_an_exported_deployment() -> Result<()> {
 pub(crate) fn notes_label_values_that_no_cluster_has() -> Result<()> {
     let sample = plain("")?;
     sample.declare("Cluster", "one", "env: prod", "")?;
-    let note = "note has the value \"production\" for the label \"env\" of this selector; did you mean \"prod\"?";
+    let note = "defect has the value \"production\" for the label \"env\" of this selector; write \"prod\"";
     let selector = "selector: {matchExpressions: [{key: env, operator: NotIn, values: [production]}]}";
     sample.declare("Bundle", "app", "", &format!("path: app, targets: [{selector}]"))?;
     sample.check(&[note])?;
     sample.bundle("app", "overrides: [selector: {matchLabels: {env: production}}]")?;
     sample.check(&[note])?;
-    sample.bundle("app", "")?;
+    sample.bundle("app", "overrides: [selector: {matchLabels: {env: lab}}]")?;
+    sample.check(&["note no declared cluster has the value \"lab\""])?;
+    sample.bundle("app", "variables: {size: s}")?;
+    sample.write("app/a.yaml", &config_map("app", "${size}"))?;
     for (kind, spec) in [
-        ("VariableSet", selector.to_owned()),
+        ("VariableSet", format!("{selector}, variables: {{size: l}}")),
         ("RolloutPolicy", format!("waves: [{selector}]")),
         ("Freeze", format!("{selector}, reason: sale, until: 2999-01-01T00:00:00Z")),
     ] {
@@ -111,12 +145,14 @@ pub(crate) fn notes_kinds_that_match_nothing() -> Result<()> {
     };
     protect("secrets, sts, Deployment.v1.apps, widgets.a.io, Gear.a.io, clusters.postgresql.cnpg.io")?;
     sample.check(&[])?;
-    protect("Secert, apps/Deployment, wg")?;
+    protect("Secert, apps/Deployment, widgets.a.oi")?;
     sample.check(&[
-        "note \"Secert\" in protectedKinds protects nothing: it names no built-in kind, and none that this source deploys; did you mean \"Secret\"?",
-        "note did you mean \"Deployment.apps\"?",
-        "note \"wg\" in protectedKinds protects nothing",
+        "defect \"Secert\" in protectedKinds protects nothing; write \"Secret\"",
+        "defect write \"Deployment.apps\"",
+        "defect write \"Widget.a.io\"",
     ])?;
+    protect("wg")?;
+    sample.check(&["note \"wg\" in protectedKinds protects nothing"])?;
     let octopus = "{apiVersion: sea.io/v1, kind: Octopus, metadata: {name: o}}";
     let definition =
         "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: octopi.sea.io}}";
@@ -127,12 +163,12 @@ pub(crate) fn notes_kinds_that_match_nothing() -> Result<()> {
     let patch = |kind: &str| format!("patches: [{{target: {{kind: {kind}}}, patch: '- {{op: remove, path: /data}}'}}]");
     for (spec, note) in [
         ("ignore: [{target: {kind: widgets}, fields: [/spec]}]".to_owned(), ""),
-        ("ignore: [{target: {kind: Widgte}, fields: [/spec]}]".into(), "note did you mean \"Widget\"?"),
+        ("ignore: [{target: {kind: Widgte}, fields: [/spec]}]".into(), "defect write `kind: Widget`"),
         ("ignore: [{target: {group: app, kind: deploy}, fields: [/spec]}]".into(), "note write `group: \"apps\"`"),
         ("report: [{name: a, target: {kind: cm}, value: object.data.a}]".into(), ""),
         ("health: {checks: [{apiVersion: a.io/v1, kind: widgets, healthy: 'true'}]}".into(), ""),
         ("health: {checks: [{apiVersion: b.io/v1, kind: widgets, healthy: 'true'}]}".into(), "note matches no object"),
-        (patch("cm"), "note Kustomize finds no object of kind \"cm\"; write `kind: ConfigMap`"),
+        (patch("cm"), "defect Kustomize finds no object of kind \"cm\"; write `kind: ConfigMap`"),
         (patch("Config.*"), ""),
     ] {
         sample.bundle("app", &spec)?;
@@ -153,14 +189,15 @@ pub(crate) fn notes_kinds_that_no_cluster_serves() -> Result<()> {
         (
             "apps/v1",
             "Deploymnet",
-            "app/a.yaml:2: Deploymnet web: Kubernetes has no such kind in apps/v1; write `kind: Deployment`",
+            "defect app/a.yaml:2: Deploymnet web: Kubernetes has no such kind in apps/v1; write `kind: Deployment`",
         ),
-        ("v1", "Deployment", "write `apiVersion: apps/v1`"),
-        ("extensions/v1beta1", "Ingress", "since 1.22; convert the object to networking.k8s.io/v1"),
-        ("policy/v1beta1", "PodSecurityPolicy", "since 1.25; remove the object"),
+        ("v1", "Deployment", "defect write `apiVersion: apps/v1`"),
+        ("apps/v2", "Deployment", "note write `apiVersion: apps/v1`"),
+        ("extensions/v1beta1", "Ingress", "note since 1.22; convert the object to networking.k8s.io/v1"),
+        ("policy/v1beta1", "PodSecurityPolicy", "note since 1.25; remove the object"),
     ] {
         sample.write("app/a.yaml", &format!("apiVersion: {api_version}\nkind: {kind}\nmetadata: {{name: web}}"))?;
-        sample.check(&[&format!("note {note}")])?;
+        sample.check(&[note])?;
     }
     sample.write("app/a.yaml", "")?;
     sample.chart("app", "1.0.0", "", "a")?;
@@ -175,32 +212,6 @@ pub(crate) fn a_protected_kind_is_not_recreated() -> Result<()> {
     let metadata = "metadata: {name: db, annotations: {drover.dev/replace: recreate}}";
     sample.write("app/a.yaml", &format!("{{apiVersion: postgresql.cnpg.io/v1, kind: Cluster, {metadata}}}"))?;
     sample.check(&["note its kind is protected and is never recreated"])
-}
-
-pub(crate) fn notes_manifests_that_nothing_reads() -> Result<()> {
-    let sample = Sample::new("exclude: [spare/**]")?;
-    sample.write("app/kustomization.yaml", "resources: [a.yaml]")?;
-    for path in ["app/a.yaml", "app/spare/a.yaml", "docs/a.yaml", ".github/a.yaml", "each/a/a.yaml", "each/off/a.yaml"]
-    {
-        sample.write(path, &config_map(&path.replace(['/', '.'], "x"), "a"))?;
-    }
-    sample.declare(
-        "Bundle",
-        "each",
-        "",
-        "folders: {include: [each/*], exclude: [each/off]}, targets: [selector: {}]",
-    )?;
-    sample
-        .write("flux/sync.yaml", "apiVersion: source.toolkit.fluxcd.io/v1\nkind: GitRepository\nmetadata: {name: a}")?;
-    sample.check(&[])?;
-    for path in ["new/deep/a.yaml", "new/b.yaml", "app/extra/a.yaml", "stray.yaml"] {
-        sample.write(path, &config_map("a", "a"))?;
-    }
-    sample.check(&[
-        "note new: no bundle reads the manifests of folder new, such as new/b.yaml; declare a Bundle",
-        "note of folder app/extra, such as app/extra/a.yaml; add it to the bundle's",
-        "note stray.yaml: looks like a manifest but is not deployed; declare a Bundle",
-    ])
 }
 
 pub(crate) fn notes_a_name_with_the_revision() -> Result<()> {

@@ -205,7 +205,9 @@ fn lint_names_what_has_no_effect() -> Result<()> {
     let output = drover(&repo, &["lint"])?;
     let text = String::from_utf8([output.stdout, output.stderr].concat())?;
     for name in ignored {
-        ensure!(text.contains(&format!("{name}: note: has declarations but is ignored")), "{text}");
+        let is_reported =
+            |line: &str| line.starts_with(name) && line.contains("defect: has declarations but is ignored");
+        ensure!(text.lines().any(is_reported), "{text}");
     }
     ensure!(
         text.contains("Freeze sale has ended")

@@ -62,6 +62,15 @@ pub(super) struct ParsedDocument {
     pub(super) template: Option<Arc<Node>>,
 }
 
+impl ParsedDocument {
+    /// Makes it invalid. A finding must give the reason.
+    pub(super) fn reject(&mut self, root: &Node) {
+        self.item = None;
+        let spec = root.get("spec").filter(|_| self.kind == Some(Kind::Freeze));
+        self.partial_freeze = spec.and_then(super::freeze::readable_part).map(Box::new);
+    }
+}
+
 /// A valid declaration. Its source and file are filled in later.
 #[derive(Clone, Debug)]
 pub(super) enum Item {
@@ -118,9 +127,7 @@ pub(super) fn read_with(document: &Document, template: Option<Arc<Node>>) -> Par
         parsed.findings.push(finding);
     }
     if parsed.findings.iter().any(|finding| finding.is_defect()) {
-        parsed.item = None;
-        let spec = root.get("spec").filter(|_| parsed.kind == Some(Kind::Freeze));
-        parsed.partial_freeze = spec.and_then(super::freeze::readable_part).map(Box::new);
+        parsed.reject(root);
     }
     parsed
 }

@@ -161,6 +161,15 @@ impl<'a> Expansion<'a> {
                 }
                 is_used |= found.contains_key(path);
             }
+            let folder = pattern.trim_end_matches(['*', '/']);
+            if !is_used && index >= spec.include.len() && pattern.ends_with('*') {
+                let glob = compile(file, folder)?;
+                if found.keys().any(|path| glob.is_match(path)) {
+                    return Err(format!(
+                        "{pattern:?} in folders.exclude matches no included folder, so its folder would be deployed; write {folder:?}"
+                    ));
+                }
+            }
             if !is_used {
                 let (field, what) =
                     if index < spec.include.len() { ("include", "folder") } else { ("exclude", "included folder") };

@@ -67,8 +67,7 @@ impl FreezeSpec {
         let is_reversed = from.zip(until).is_some_and(|(from, until)| until <= from);
         add("until", is_reversed.then(|| "until must be later than from".into()));
         for (index, one) in self.recurring.iter().enumerate() {
-            let empty = (one.duration.secs == 0).then(|| "duration must be longer than 0".into());
-            add(&format!("recurring.{index}"), window::check(one).err().or(empty));
+            add(&format!("recurring.{index}"), window::check(one).err());
         }
         for bundle in &self.except_bundles {
             let checked = match bundle.split_once('/') {

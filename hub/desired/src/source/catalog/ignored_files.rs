@@ -1,82 +1,77 @@
-//! Keeps a RolloutPolicy or Freeze that has moved to a file which is not read, such as `peak.yaml`.
+//! Turns the declarations in files that are not read, such as `freeze.yaml`, into invalid declarations.
 //!
-//! Losing either would open a gate. Ignored files are searched only while one from the last catalog is missing.
+//! They then have the effect of any other: the last valid version stays, a Bundle and the users of a RolloutPolicy are
+//! held, and a Freeze holds its clusters.
 
 use std::collections::BTreeSet;
 
-use super::document::{self, Kind};
-use super::{API_VERSION, Catalog, Defect, full_name};
-use crate::limits;
-use crate::source::tree::{Snapshot, has_data_name, is_declaration, is_prose, is_vendored};
-use crate::source::yaml::{self, Node};
+use super::Defect;
+use super::document::{self, Kind, ParsedDocument};
+use super::validate::Finding;
+use crate::source::inventory::UNREAD_FILE;
+use crate::source::tree::is_declaration;
+use crate::source::yaml::{self, Document, Node};
 
-/// Returns the searched files that are not loaded with the declarations. A file without content counts as empty.
-pub(super) fn keep_moved(
-    catalog: &mut Catalog,
-    last: &Catalog,
-    snapshot: &Snapshot,
-    source: &str,
-    defects: &mut BTreeSet<Defect>,
-) -> BTreeSet<String> {
-    let mut searched = BTreeSet::new();
-    if last.freezes.keys().all(|name| catalog.freezes.contains_key(name))
-        && last.policies.keys().all(|name| catalog.policies.contains_key(name))
-    {
-        return searched;
-    }
-    for (path, file) in &snapshot.files {
-        if !file.mode.is_file()
-            || !has_data_name(path)
-            || is_prose(path)
-            || is_vendored(path)
-            || snapshot.declares(path)
-        {
-            continue;
-        }
-        if !is_declaration(path) {
-            searched.insert(path.clone());
-        }
-        for (kind, name, line) in declarations(file.bytes.as_deref().unwrap_or_default()) {
-            if keep(catalog, last, kind, &name, source) {
-                let message = format!(
-                    "{kind:?} {name} keeps its last valid version, because this file declares it but is ignored; rename \
-                     the file to NAME.drover.yaml, or delete the declaration"
-                );
-                defects.insert(Defect::new(path, line, message));
+/// A file that has declarations, and is neither read nor excluded.
+#[derive(Clone, Copy, Debug)]
+pub struct IgnoredFile<'a> {
+    pub path: &'a str,
+    /// `None` if it is too large.
+    pub bytes: Option<&'a [u8]>,
+    /// In a folder of samples, only a declaration that the source had before counts.
+    pub is_sample: bool,
+}
+
+#[derive(Default)]
+pub(super) struct IgnoredDocuments<'a> {
+    pub(super) invalid: Vec<(&'a str, ParsedDocument)>,
+    /// For the files that repeat a declaration of another file.
+    pub(super) defects: Vec<Defect>,
+    pub(super) unreadable: Vec<&'a str>,
+}
+
+pub(super) fn message(path: &str) -> String {
+    let opt_in = if is_declaration(path) { ", add a drover.yml at the source's root" } else { "" };
+    format!(
+        "has declarations but is ignored; rename it to drover.yaml or NAME.drover.yaml{opt_in}, or add the line `{}` to \
+         {UNREAD_FILE} at the source's root",
+        globset::escape(path)
+    )
+}
+
+impl<'a> IgnoredDocuments<'a> {
+    /// `declared` has the declarations of the files that are read.
+    pub(super) fn of(
+        files: &[IgnoredFile<'a>],
+        mut declared: BTreeSet<(Kind, String)>,
+        was_declared: impl Fn(Kind, &str) -> bool,
+    ) -> Self {
+        let mut found = Self::default();
+        for file in files {
+            let Some(documents) = file.bytes.and_then(|bytes| yaml::read(bytes).ok()) else {
+                found.unreadable.extend((!file.is_sample).then_some(file.path));
+                continue;
+            };
+            for read in documents.iter().filter_map(|document| rejected(file.path, document)) {
+                let key = read.kind.zip(read.name.clone());
+                if file.is_sample && !key.as_ref().is_some_and(|(kind, name)| was_declared(*kind, name)) {
+                    continue;
+                }
+                if key.is_none_or(|key| declared.insert(key)) {
+                    found.invalid.push((file.path, read));
+                } else if !file.is_sample {
+                    found.defects.push(Defect::new(file.path, 0, message(file.path)));
+                }
             }
         }
+        found
     }
-    searched
 }
 
-/// The kind, name and line of each declaration in a file.
-fn declarations(bytes: &[u8]) -> Vec<(Kind, String, u32)> {
-    if bytes.len() > limits::DECLARATION_BYTES_MAX || !String::from_utf8_lossy(bytes).contains(API_VERSION) {
-        return Vec::new();
-    }
-    let documents = yaml::read(bytes).unwrap_or_default();
-    let own = documents.iter().filter(|item| item.root.get("apiVersion").and_then(Node::text) == Some(API_VERSION));
-    own.map(document::read).filter_map(|read| Some((read.kind?, read.name?, read.line))).collect()
-}
-
-/// Returns whether the declaration was missing, and has a last valid version.
-fn keep(catalog: &mut Catalog, last: &Catalog, kind: Kind, name: &str, source: &str) -> bool {
-    match kind {
-        Kind::Freeze => {
-            let Some(item) = last.freezes.get(name).filter(|_| !catalog.freezes.contains_key(name)) else {
-                return false;
-            };
-            catalog.freezes.insert(name.to_owned(), item.clone());
-            true
-        }
-        Kind::RolloutPolicy => {
-            let name = full_name(source, name);
-            let Some(item) = last.policies.get(&name).filter(|_| !catalog.policies.contains_key(&name)) else {
-                return false;
-            };
-            catalog.policies.insert(name, item.clone());
-            true
-        }
-        _ => false,
-    }
+fn rejected(path: &str, document: &Document) -> Option<ParsedDocument> {
+    document.root.get("apiVersion").and_then(Node::text).filter(|version| version.starts_with("drover.dev/"))?;
+    let mut read = document::read(document);
+    read.findings = vec![Finding::defect(read.line, message(path))];
+    read.reject(&document.root);
+    Some(read)
 }

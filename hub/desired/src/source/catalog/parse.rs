@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use super::document::{self, Item, Kind, ParsedDocument};
 use super::folders::Expansion;
+use super::ignored_files::{self, IgnoredDocuments, IgnoredFile};
 use super::spec::May;
 use super::validate::{Finding, Severity};
-use super::{Catalog, DEFAULT_POLICY, Declared, Defect, full_name, ignored_files, notifications, references, sanitize};
+use super::{Catalog, DEFAULT_POLICY, Declared, Defect, full_name, notifications, references, sanitize, slips};
 use crate::limits;
 use crate::source::tree::{File, Snapshot, is_declaration};
 use crate::source::yaml;
@@ -17,16 +18,6 @@ use crate::source::yaml;
 #[derive(Debug, Default)]
 pub struct Cache {
     files: BTreeMap<String, Arc<ParsedFile>>,
-    searched_files: BTreeSet<String>,
-}
-
-impl Cache {
-    /// The ignored files in which the last parse looked for a missing RolloutPolicy or Freeze. If there are any, load
-    /// their content and parse again.
-    #[must_use]
-    pub fn searched_files(&self) -> &BTreeSet<String> {
-        &self.searched_files
-    }
 }
 
 #[derive(Debug)]
@@ -64,6 +55,19 @@ pub fn parse_within(
     last: Option<&Catalog>,
     cache: &mut Cache,
 ) -> Parsed {
+    parse_with_ignored(snapshot, source, may, last, cache, &[])
+}
+
+/// Like [`parse_within`]. The declarations of `ignored` count as invalid ones.
+#[must_use]
+pub fn parse_with_ignored(
+    snapshot: &Snapshot,
+    source: &str,
+    may: Option<&May>,
+    last: Option<&Catalog>,
+    cache: &mut Cache,
+    ignored: &[IgnoredFile<'_>],
+) -> Parsed {
     let empty = Catalog::default();
     let mut builder = CatalogBuilder {
         source,
@@ -100,6 +104,8 @@ pub fn parse_within(
             Ok(all) => documents.extend(all.iter().map(|read| (*path, read))),
         }
     }
+    let ignored = builder.reject_ignored(ignored, &documents);
+    documents.extend(ignored.iter().map(|(path, read)| (*path, read)));
     let mut expansion = Expansion::default();
     for &(path, read) in &documents {
         expansion.add(snapshot, path, read);
@@ -107,12 +113,11 @@ pub fn parse_within(
     builder.resolve_all(documents.into_iter().chain(expansion.documents.iter().map(|(path, read)| (*path, read))));
     builder.keep_freezes();
     builder.keep_unreadable();
-    cache.searched_files =
-        ignored_files::keep_moved(&mut builder.catalog, builder.last, snapshot, source, &mut builder.defects);
     builder.keep_generated(&expansion);
     builder.hold_with_invalid_default_policy();
     builder.drop_forbidden();
     builder.defects.extend(super::admission::drop_outside_root(&mut builder.catalog));
+    slips::close_misspelt_limits(&mut builder.catalog, &mut builder.defects);
     builder.defects.extend(super::freeze::notes(&builder.catalog));
     references::check(&mut builder.catalog, builder.last, source, &builder.invalid_policies, &mut builder.defects);
     notifications::check_references(&mut builder.catalog, builder.last, &mut builder.defects);
@@ -185,6 +190,24 @@ impl<'a> CatalogBuilder<'a> {
         self.defects.insert(defect.clone());
         self.unreadable.insert(path, defect);
         self.add_boundary(path, None);
+    }
+
+    /// Reports the ignored files, and returns their documents that no other file declares.
+    fn reject_ignored(
+        &mut self,
+        files: &[IgnoredFile<'a>],
+        documents: &[(&str, &ParsedDocument)],
+    ) -> Vec<(&'a str, ParsedDocument)> {
+        if files.is_empty() {
+            return Vec::new();
+        }
+        let declared = documents.iter().filter_map(|(_, read)| read.kind.zip(read.name.clone())).collect();
+        let found = IgnoredDocuments::of(files, declared, |kind, name| self.last_file(kind, name).is_some());
+        self.defects.extend(found.defects);
+        for path in found.unreadable {
+            self.reject_file(path, 0, &ignored_files::message(path));
+        }
+        found.invalid
     }
 
     /// A document without a readable kind or name could be any declaration that its file had before.

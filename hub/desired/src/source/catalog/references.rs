@@ -23,6 +23,7 @@ pub(super) fn check(
     let known: BTreeSet<&String> = catalog.bundles.keys().chain(catalog.held.keys()).collect();
     let cyclic = find_cycles(&catalog.bundles);
     let successors = successors(catalog, last);
+    let mut slips = super::slips::of_bundles(catalog);
     let mut held = Vec::new();
     for (qualified_name, item) in &catalog.bundles {
         if catalog.held.contains_key(qualified_name) {
@@ -30,6 +31,7 @@ pub(super) fn check(
         }
         let mut found = Vec::new();
         check_path(item, &mut found);
+        found.extend(slips.remove(qualified_name).unwrap_or_default());
         found.extend(catalog.may.iter().flat_map(|may| may.check(item)));
         found.extend(catalog.may.as_ref().zip(catalog.policy_of(item)).and_then(|(may, one)| may.check_policy(one)));
         check_policy(catalog, item, invalid_policies, &mut found);

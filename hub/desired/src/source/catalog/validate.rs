@@ -216,9 +216,27 @@ pub(super) fn policy(item: &Declared<RolloutPolicySpec>, out: &mut Vec<Finding>)
             findings.windows(&format!("{path}.windows"), windows);
         }
     }
+    unreachable_waves(&spec.waves, &mut findings);
     metric_gates::check(spec, &mut findings);
     if let Err(message) = revert::check(spec) {
         findings.defect("spec.revertIfCutOff", message);
+    }
+}
+
+/// A wave after one that takes all clusters is always empty, so whatever it sets applies to none.
+fn unreachable_waves(waves: &[super::spec::Wave], findings: &mut Findings<'_, RolloutPolicySpec>) {
+    let is_whole = |wave: &super::spec::Wave| wave.selector == Selector::default() && wave.take.is_none();
+    let Some(last) = waves.iter().position(is_whole) else { return };
+    for (index, wave) in waves.iter().enumerate().skip(last + 1) {
+        let has_gate = wave.approval != super::spec::Approval::None || wave.windows.is_some();
+        if has_gate || wave.soak.secs > 0 || !wave.metrics.is_empty() || wave.group_by.is_some() || !is_whole(wave) {
+            let (own, earlier) = (index + 1, last + 1);
+            let message = format!(
+                "wave {own} gates no cluster, because wave {earlier} takes all that are left; remove the dash that starts \
+                 it, or give wave {earlier} a selector or `take`"
+            );
+            findings.defect(&format!("spec.waves.{index}"), message);
+        }
     }
 }
 

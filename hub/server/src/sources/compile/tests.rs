@@ -12,6 +12,7 @@ use proto_model::Digest;
 use super::*;
 
 const ABSENT: &str = "absent";
+const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: c}}";
 
 /// Each path with its versions, the first of which is valid. `Kind NAME SPEC` is a declaration, and `-> TARGET` a link.
 #[rustfmt::skip]
@@ -46,6 +47,10 @@ const FILES: &[(&str, &[&str])] = &[
     ("apps/x/a.yaml", &["a: 1", "a: 2", ABSENT]),
     ("apps/y/a.yaml", &[ABSENT, "a: 1"]),
     ("apps/y/bad\tname", &[ABSENT, ABSENT, "a: 1"]),
+    ("plain/c.yam", &[ABSENT, ABSENT, POD, "c: 1"]),
+    ("base/c.yaml", &[ABSENT, ABSENT, POD]),
+    ("stray/set.yaml", &[ABSENT, POD, "VariableSet more variables: {size: l}"]),
+    ("drover.unread", &["plain/more.drover.yml", ABSENT, "plain", "stray"]),
     ("../outside.md", &["one", "two"]),
 ];
 
@@ -230,9 +235,35 @@ async fn a_policy_or_freeze_stays_while_an_ignored_file_declares_it() {
         compiled = compiled.next(repository.options(u64::MAX), &repository.commit(), fallback).await.unwrap().0;
         assert_eq!(compiled.catalog.freezes.len() + compiled.catalog.policies.len(), kept, "{edits:?}");
         let defects = compiled.defects();
-        let files = Vec::from_iter(defects.iter().filter(|defect| !defect.note).map(|defect| defect.file.as_str()));
-        assert_eq!(files, faulty_file.map_or_else(Vec::new, |file| vec![file; 2]), "{edits:?}");
+        let mut files = Vec::from_iter(defects.iter().filter(|defect| !defect.note).map(|defect| defect.file.as_str()));
+        files.dedup();
+        assert_eq!(files, Vec::from_iter(faulty_file), "{edits:?}");
         assert!(compiled.snapshot().read("peak.yaml").is_none(), "a searched file stays in memory");
         fallback = Some(Arc::clone(&compiled.catalog));
+    }
+}
+
+#[tokio::test]
+async fn a_freeze_with_a_slip_holds_its_clusters() {
+    let freeze = |selector: &str| {
+        let head = "apiVersion: drover.dev/v1alpha1\nkind: Freeze\nmetadata: {name: peak}";
+        format!("{head}\nspec: {{selector: {{matchLabels: {{{selector}}}}}, reason: sale}}\n")
+    };
+    let cluster = "{apiVersion: drover.dev/v1alpha1, kind: Cluster, metadata: {name: one, labels: {env: prod}}}";
+    for (path, selector) in [
+        ("freeze.yaml", "env: prod"),
+        ("plain/freeze.yam", ""),
+        ("chart/freeze.yaml", ""),
+        ("freeze.drover.yaml", "env: production"),
+        ("freeze.drover.yaml", "evn: prod"),
+    ] {
+        let repository = Repository::new();
+        repository.write("c.drover.yaml", cluster);
+        repository.write(path, &freeze(selector));
+        let (options, commit) = (repository.options(u64::MAX), repository.commit());
+        let compiled = Box::<Compilation>::default().next(options, &commit, None).await.unwrap().0;
+        let Catalog { freezes, clusters, .. } = &*compiled.catalog;
+        assert!(freezes["peak"].spec.selector.matches(&clusters["one"].labels), "{path}");
+        assert!(compiled.defects().iter().any(|defect| !defect.note && defect.file == path), "{path}");
     }
 }
