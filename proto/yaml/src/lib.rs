@@ -86,7 +86,7 @@ pub fn read_large(bytes: &[u8]) -> Result<Vec<Document>, Error> {
 }
 
 fn read_as(bytes: &[u8], mode: Mode) -> Result<Vec<Document>, Error> {
-    let text = text::decode(bytes)?;
+    let text = decode(bytes)?;
     let text = &*text;
     if text.trim_start().starts_with('{')
         && let Ok(documents) = json::read(text)
@@ -98,7 +98,7 @@ fn read_as(bytes: &[u8], mode: Mode) -> Result<Vec<Document>, Error> {
 
 /// Reads YAML as Helm and kubectl do: the last value of a repeated key wins. Also returns the repeated keys.
 pub fn read_lenient(bytes: &[u8]) -> Result<(Vec<Document>, Vec<Key>), Error> {
-    let text = text::decode(bytes)?;
+    let text = decode(bytes)?;
     let parsed = match parse::read(&text, Mode::Lenient) {
         Ok(parsed) if !parsed.is_ambiguous && !respell::has_unicode_breaks(&text) => parsed,
         _ => parse::read(&respell::to_standard(&text), Mode::Lenient)?,
