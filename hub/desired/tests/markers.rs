@@ -17,7 +17,12 @@ fn image(tag: &str) -> Image {
 
 /// Expands `<SUFFIX>` to a marker.
 fn marked(text: &str) -> String {
-    text.replace('<', "# {\"$imagepolicy\": \"flux-system:web").replace('>', "\"}")
+    text.replace('<', "# {\"$imagepolicy\": \"web").replace('>', "\"}")
+}
+
+/// The same with a marker of Flux's form.
+fn flux(text: &str) -> String {
+    marked(text).replace("\"web", "\"flux-system:web")
 }
 
 fn rewrite(bytes: &[u8], image: &Image) -> Vec<u8> {
@@ -67,6 +72,40 @@ fn changes_only_the_values() {
             assert!(markers::differ_only_in_values(&before, &after), "{}", before.escape_ascii());
             assert!(!markers::differ_only_in_values(&before, &[&after[..], b"\nx: 1"].concat()));
         }
+    }
+}
+
+#[test]
+fn a_flux_marker_writes_what_flux_would() {
+    for (before, tag, after) in [
+        ("tag: 1.4.0 <:tag>", "1.5.0", "tag: 1.5.0 <:tag>"),
+        ("- WEB_TAG=1 <:tag>", "1.5.0", "- WEB_TAG=1.5.0 <:tag>"),
+        ("image: web:1.4.0 <>", "1.5.0", "image: r.example:5000/web:1.5.0 <>"),
+        ("image: web:1.4.0@sha256:00 <>", "1.5.0", "image: r.example:5000/web:1.5.0@sha256:ab <>"),
+        ("image: web:latest <>", "latest", "image: r.example:5000/web:latest@sha256:ab <>"),
+        ("a: b <:name>\nd: c <:digest>", "1.5.0", "a: r.example:5000/web <:name>\nd: sha256:ab <:digest>"),
+        // A digest that is already beside a tag goes with that tag.
+        ("tag: 1.4.0@sha256:00 <:tag>", "1.5.0", "tag: 1.5.0 <:tag>"),
+        ("tag: 1.5.0@sha256:00 <:tag>", "1.5.0", "tag: 1.5.0@sha256:ab <:tag>"),
+    ] {
+        assert_eq!(String::from_utf8(rewrite(flux(before).as_bytes(), &image(tag))).unwrap(), flux(after));
+        let marks = markers::scan(flux(after).as_bytes()).marks;
+        assert!(marks.iter().all(|mark| !mark.is_outdated(&image(tag))), "{after} needs no commit");
+    }
+}
+
+#[test]
+fn a_revert_is_found_when_only_one_side_has_a_digest() {
+    for (before, after, expected) in [
+        ("tag: '2' <:tag>", "tag: 1@sha256:00 <:tag>", Some(Effect::Replaced)),
+        ("tag: 1@sha256:00 <:tag>", "tag: '2' <:tag>", Some(Effect::Applied)),
+        ("a: w:2@sha256:ab <>", "a: w:1 <>", Some(Effect::Replaced)),
+        ("a: w:2 <>", "a: w:1 <>", Some(Effect::Replaced)),
+        ("a: w:2@sha256:00 <>", "a: w:1 <>", None),
+    ] {
+        let scans = [before, after].map(|text| markers::scan(flux(text).as_bytes()));
+        let [old, new] = [&scans[0], &scans[1]].map(|scan| scan.marks.iter().collect::<Vec<&Mark>>());
+        assert_eq!(reverts::effect(&old, &new, &image("2")), expected, "{before} to {after}");
     }
 }
 

@@ -24,11 +24,11 @@ const NOT_ALONE: &str = "the marker must follow a single value on the same line:
 /// The part of an image that a line holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// `NAME:TAG@DIGEST`.
+    /// `NAME:TAG@DIGEST`, or `NAME:TAG`; see [`Mark::gets_digest`].
     Image,
     Name,
     Tag,
-    /// `TAG@DIGEST`.
+    /// `TAG@DIGEST`, or `TAG`; see [`Mark::gets_digest`].
     TagAndDigest,
     Digest,
 }
@@ -86,11 +86,38 @@ impl Mark {
     #[must_use]
     pub fn value_for(&self, image: &Image) -> String {
         match self.part {
-            Part::Image => image.to_string(),
+            Part::Image if self.gets_digest(image) => image.to_string(),
+            Part::Image => format!("{}:{}", image.name, image.tag),
             Part::Name => image.name.clone(),
-            Part::Tag => image.tag.clone(),
-            Part::TagAndDigest => format!("{}@{}", image.tag, image.digest),
+            Part::TagAndDigest if self.gets_digest(image) => format!("{}@{}", image.tag, image.digest),
+            Part::Tag | Part::TagAndDigest => image.tag.clone(),
             Part::Digest => image.digest.clone(),
+        }
+    }
+
+    /// Whether the marker has Flux's form, and so must write what Flux would.
+    pub(super) fn is_flux(&self) -> bool {
+        self.policy.namespace.is_some()
+    }
+
+    /// Whether a value that can hold a digest gets one. A marker of Drover's own form always does.
+    fn gets_digest(&self, image: &Image) -> bool {
+        match self.part {
+            _ if !self.is_flux() => true,
+            // Flux adds one if its policy reflects digests, as it must to follow a tag such as `latest`.
+            Part::Image => self.digest.is_some() || !image.tag.contains(|c: char| c.is_ascii_digit()),
+            // Flux adds none to a tag. Removing one before the tag changes would restart pods for the same image.
+            _ => self.digest.is_some() && self.tag.as_ref() == Some(&image.tag),
+        }
+    }
+
+    /// Whether the line tells two builds of a tag apart.
+    pub(super) fn tracks_digest(&self) -> bool {
+        match self.part {
+            Part::Name => false,
+            Part::Digest => true,
+            Part::Tag => self.digest.is_some(),
+            Part::Image | Part::TagAndDigest => self.digest.is_some() || !self.is_flux(),
         }
     }
 

@@ -16,14 +16,13 @@ pub enum Effect {
 /// neutral.
 #[must_use]
 pub fn effect(before: &[&Mark], after: &[&Mark], image: &Image) -> Option<Effect> {
-    // A tag alone cannot tell two builds apart, so it counts only where no line has a digest.
-    let has_digest = |mark: &Mark| mark.part != Part::Tag || mark.digest.is_some();
-    let by_digest = before.iter().chain(after).any(|mark| mark.part != Part::Name && has_digest(mark));
+    // A tag alone cannot tell two builds apart, so it counts only if one side has no line with a digest.
+    let by_digest = [before, after].iter().all(|marks| marks.iter().any(|mark| mark.tracks_digest()));
     let count = |marks: &[&Mark]| {
-        let counted = marks.iter().filter(|mark| mark.part != Part::Name && (has_digest(mark) || !by_digest));
+        let counted = marks.iter().filter(|mark| mark.part != Part::Name && (mark.tracks_digest() || !by_digest));
         let holds = |mark: &&&Mark| {
-            mark.tag.as_ref().map_or(by_digest, |tag| *tag == image.tag)
-                && (!by_digest || mark.digest.as_ref() == Some(&image.digest))
+            mark.tag.as_ref().map_or(mark.tracks_digest(), |tag| *tag == image.tag)
+                && (!mark.tracks_digest() || mark.digest.as_ref() == Some(&image.digest))
         };
         let holding = counted.clone().filter(holds).count();
         (holding, counted.count() - holding)

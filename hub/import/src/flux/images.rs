@@ -98,11 +98,8 @@ fn read_policy(
     fields["interval"] = spec.get("interval").text().or(scan.get("interval").text()).into();
     fields["credentials"] = credentials(context, &scan.get("secretRef.name"), "the registry's login").into();
     fields["plainHttp"] = scan.get("insecure").is_true().then_some(true).into();
-    if spec.get("digestReflectionPolicy").text().is_none_or(|reflection| reflection == "Never") {
-        let text = "Drover also writes the digest, so its first commit restarts the pods; to leave it out of a line, mark \
-                    that with :tag-only";
-        context.report([object.finding(Note, text)]);
-    }
+    // A marked line shows whether the policy reflects digests.
+    spec.get("digestReflectionPolicy").take();
     // Drover skips signatures too.
     for (field, default) in [("provider", json!("generic")), ("exclusionList", json!(["^.*\\.sig$"]))] {
         if *scan.get(field).peek() == default {
