@@ -49,7 +49,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("Let Drover manage the cluster again", "resume store-berlin"),
     ("Install a spoke in a cluster", "cluster join store-berlin --image registry.example.com/drover-spoke:latest"),
     ("Create a token for a spoke that you install yourself", "cluster join-token --cluster store-berlin"),
-    ("Back up a running hub", "hub backup hub.tar.zst"),
+    ("Back up a running hub", "hub backup hub.tar.zst.age --age-recipient age1…"),
     ("Create a token for a dashboard", "token create dashboard --role viewer"),
     ("See what an import would write", "import --from flux --dry-run"),
     ("Check that a takeover changes nothing", "compare store-berlin"),

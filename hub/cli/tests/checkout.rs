@@ -362,3 +362,52 @@ fn plan_shows_the_changed_fields_of_a_transferred_object() {
     let text = repo.plan("text");
     assert!(text.contains("(transferred from main/app)\n      /data/level: info → debug\n"), "{text}");
 }
+
+#[test]
+fn lint_fails_on_a_secret_that_should_be_encrypted() {
+    let secret =
+        |data: Json| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "stringData": data});
+    let (plain, rule) = (secret(json!({"password": "hunter2"})), json!({"creation_rules": [{"age": "age1a"}]}));
+    let ciphertext = "ENC[AES256_GCM,data:aGk=,iv:aGk=,tag:aGk=,type:str]";
+    let mut partly = plain.clone();
+    partly["data"] = json!({"token": ciphertext});
+    partly["sops"] = json!({"age": [{"recipient": "age1a", "enc": "a"}], "lastmodified": "2026-01-01T00:00:00Z",
+        "mac": ciphertext, "encrypted_regex": "^data$"});
+    for (file, object, config, expected) in [
+        ("app/a.sops.yaml", &plain, None, Some("named like a SOPS file")),
+        ("app/a.yaml", &plain, Some(".sops.yaml"), Some("a rule in .sops.yaml is for this file")),
+        ("app/a.yaml", &plain, Some("app/.sops.yaml"), Some("a rule in .sops.yaml is for this file")),
+        ("app/a.yaml", &partly, None, Some("the stringData of a Secret in it is not encrypted")),
+        ("app/a.yaml", &plain, None, None),
+        ("app/a.yaml", &secret(json!({"level": "${level}"})), Some(".sops.yaml"), None),
+    ] {
+        let repo = Repo::new(1, &[config_map("settings", json!({"a": "b"}))]);
+        repo.write(file, std::slice::from_ref(object));
+        config.into_iter().for_each(|path| repo.write(path, std::slice::from_ref(&rule)));
+        let output = repo.output(env!("CARGO_BIN_EXE_drover"), "lint");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.success(), expected.is_none(), "{file}, {config:?}: {text}");
+        assert!(text.contains(expected.unwrap_or_default()) && !text.contains("hunter2"), "{text}");
+    }
+}
+
+#[test]
+fn lint_refuses_a_patch_that_is_not_utf8() {
+    let repo = Repo::new(1, &[config_map("settings", json!({"city": "x"}))]);
+    let spec = json!({"path": "app", "targets": [{"selector": {}}], "patches": [{"path": "../patch.yaml"}]});
+    let bundle =
+        json!({"apiVersion": "drover.dev/v1alpha1", "kind": "Bundle", "metadata": {"name": "app"}, "spec": spec});
+    repo.write("drover.yaml", &[bundle]);
+    fs::write(repo.0.path().join("patch.yaml"), b"data: {city: M\xfcnchen}\n").unwrap();
+    let output = repo.output(env!("CARGO_BIN_EXE_drover"), "lint");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(!output.status.success() && text.contains("(patch.yaml) is not valid UTF-8"), "{text}");
+}
+
+#[test]
+fn backup_without_a_recipient_is_refused() {
+    let repo = Repo::new(0, &[]);
+    let output = repo.output(env!("CARGO_BIN_EXE_drover"), "--context missing.json hub backup file");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("or pass --unencrypted"), "{output:?}");
+    assert!(!output.status.success() && !repo.0.path().join("file").exists());
+}

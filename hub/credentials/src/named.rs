@@ -97,7 +97,11 @@ pub fn receiver(dir: Option<&Path>, name: &str) -> Result<ReceiverCredentials, E
     let access = folder.access(name)?;
     let address = folder.read_any(&["address"], true)?.map(|(path, bytes)| line(&path, &bytes)).transpose()?;
     let secrets = folder.read_any(&["signing-secret"], true)?;
-    let signing_secrets = secrets.map(|(_, bytes)| Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned()));
+    let text = |(path, bytes): (PathBuf, Secret)| match str::from_utf8(&bytes) {
+        Ok(text) => Ok(Zeroizing::new(text.to_owned())),
+        Err(_) => Err(Error::new(&path, "is not valid UTF-8: write the secret as text, such as base64")),
+    };
+    let signing_secrets = secrets.map(text).transpose()?;
     Ok(ReceiverCredentials { access, address, signing_secrets })
 }
 

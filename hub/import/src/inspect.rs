@@ -227,8 +227,10 @@ fn tolerate_missing_objects(context: &Context<'_>, folder: &str, fields: &mut va
 fn with_targets(context: &Context<'_>, folder: &str, patch: &Json) -> Vec<Json> {
     let file = patch["path"].as_str().and_then(|path| crate::paths::join(folder, path));
     let file = file.filter(|file| !context.repository.is_encrypted(file));
-    let text = file
-        .map_or_else(|| patch["patch"].as_str().unwrap_or_default().to_owned(), |file| context.repository.text(&file));
+    let text = file.map_or_else(
+        || patch["patch"].as_str().unwrap_or_default().to_owned(),
+        |file| context.repository.exact_text(&file).unwrap_or_default().to_owned(),
+    );
     let documents = yaml::read(text.as_bytes()).unwrap_or_default();
     if documents.is_empty() || !patch["target"].is_null() {
         return vec![patch.clone()];

@@ -119,6 +119,12 @@ impl<'a> Repository<'a> {
         paths.map_while(|path| Some((path, path.strip_prefix(&prefix)?))).collect()
     }
 
+    /// The text of a file that is copied or edited; `None` unless it is UTF-8.
+    pub(crate) fn exact_text(&self, path: &str) -> Option<&str> {
+        str::from_utf8(self.bytes(path)?).ok()
+    }
+
+    /// For searching, because it replaces what is not UTF-8.
     pub(crate) fn text(&self, path: &str) -> String {
         self.bytes(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned()).unwrap_or_default()
     }

@@ -107,14 +107,30 @@ impl EncryptedFile {
     /// The encrypted values, in the order of [`Plaintext::secrets`].
     #[must_use]
     pub fn ciphertexts(&self) -> Vec<&str> {
-        fn of(node: &Node) -> Vec<&str> {
-            match node {
-                Node::Encrypted(text) => vec![text.as_str()],
-                Node::List(items) => items.iter().flat_map(of).collect(),
-                _ => node.entries().iter().flat_map(|(_, value)| of(value)).collect(),
+        self.documents.iter().flat_map(Node::ciphertexts).collect()
+    }
+
+    /// The `metadata.namespace` of each document, or item of a List, that has ciphertext.
+    #[must_use]
+    pub fn namespaces(&self) -> Vec<Option<&str>> {
+        fn of(object: &Node) -> Vec<Option<&str>> {
+            let mut found = Vec::new();
+            for (key, value) in object.entries() {
+                match value {
+                    Node::List(items) if key == "items" => found.extend(items.iter().flat_map(of)),
+                    _ if value.ciphertexts().is_empty() => {}
+                    _ => found.push(object.namespace()),
+                }
             }
+            found
         }
         self.documents.iter().flat_map(of).collect()
+    }
+
+    /// Whether the MAC also covers the values that are not encrypted.
+    #[must_use]
+    pub fn authenticates_plain_values(&self) -> bool {
+        !self.sops.mac_only_encrypted
     }
 
     /// Whether the file has values and none is encrypted. SOPS writes such a file when `encrypted_regex` matches no key.
@@ -125,6 +141,12 @@ impl EncryptedFile {
             false => document.has_values(),
         };
         self.ciphertexts().is_empty() && self.documents.iter().any(has_values)
+    }
+
+    /// The `data` or `stringData` of a Secret that the file's rule has missed altogether.
+    #[must_use]
+    pub fn plain_secret_field(&self) -> Option<&'static str> {
+        self.documents.iter().find_map(Node::plain_secret_field)
     }
 
     /// The age public keys that can decrypt the file, sorted.

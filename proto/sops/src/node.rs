@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use proto_model::encrypted::VALUE_FIELDS;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -68,8 +69,37 @@ impl Node {
         self.get("kind").and_then(Self::text) == Some("Secret")
     }
 
+    pub(crate) fn namespace(&self) -> Option<&str> {
+        self.get("metadata")?.get("namespace")?.text().filter(|name| !name.is_empty())
+    }
+
+    pub(crate) fn ciphertexts(&self) -> Vec<&str> {
+        match self {
+            Self::Encrypted(text) => vec![text.as_str()],
+            Self::List(items) => items.iter().flat_map(Self::ciphertexts).collect(),
+            _ => self.entries().iter().flat_map(|(_, value)| value.ciphertexts()).collect(),
+        }
+    }
+
+    /// The `data` or `stringData` of a Secret, or of one in a List, if it has values and none is encrypted. A value with a
+    /// variable is not in the file, and the suffix `_unencrypted` is SOPS' mark for one that is no secret.
+    #[must_use]
+    pub fn plain_secret_field(&self) -> Option<&'static str> {
+        if let Some(Self::List(items)) = self.get("items") {
+            return items.iter().find_map(Self::plain_secret_field);
+        }
+        let is_literal = |(key, value): &(String, Self)| {
+            value.has_values()
+                && !key.ends_with("_unencrypted")
+                && !value.text().is_some_and(|text| text.contains("${"))
+        };
+        let is_plain = |values: &Self| values.ciphertexts().is_empty() && values.entries().iter().any(is_literal);
+        VALUE_FIELDS.into_iter().find(|field| self.is_secret() && self.get(field).is_some_and(is_plain))
+    }
+
     /// Whether it has a scalar that SOPS could encrypt.
-    pub(crate) fn has_values(&self) -> bool {
+    #[must_use]
+    pub fn has_values(&self) -> bool {
         match self {
             Self::List(items) => items.iter().any(Self::has_values),
             Self::Map(entries) => entries.iter().any(|(_, value)| value.has_values()),

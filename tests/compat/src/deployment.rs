@@ -81,7 +81,7 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
     ];
     samples.extend(admin_messages(&fleet)?);
     issue_api_tokens(&fleet)?;
-    fleet.drover(&["hub", "backup", &fleet.dir().join("backup").to_string_lossy()])?;
+    fleet.drover(&["hub", "backup", "--unencrypted", &fleet.dir().join("backup").to_string_lossy()])?;
     fleet.kill_spoke(CLUSTER);
     fleet.kill_hub();
     samples.extend(bodies(&fleet.hub_dir())?);

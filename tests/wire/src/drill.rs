@@ -47,7 +47,10 @@ impl Drill {
     }
 
     pub fn back_up(&self, name: &str) -> Result<()> {
-        self.hub.fleet.drover(&["hub", "backup", &self.hub.fleet.dir().join(name).display().to_string()]).map(drop)
+        self.hub
+            .fleet
+            .drover(&["hub", "backup", "--unencrypted", &self.hub.fleet.dir().join(name).display().to_string()])
+            .map(drop)
     }
 
     /// Git moves on meanwhile, so nothing can render what the cluster runs again.

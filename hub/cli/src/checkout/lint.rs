@@ -43,7 +43,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         output::write_stderr(&format!("Did not verify {files}; to do so, set SOPS_AGE_KEY_FILE to a recipient's key."));
     }
     let mut findings = offline.lint();
-    findings.extend(plaintext::notes(&arguments.path, offline.input_files()).unwrap_or_default());
+    findings.extend(plaintext::defects(&arguments.path, offline.input_files()));
     // An invalid declaration may be the one that has the profile.
     if offline.is_complete() {
         findings.extend(hub_import::unknown_profiles(offline.catalog()));

@@ -53,7 +53,8 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
             cluster.map_or_else(|| json!({}), |cluster| host_vars(cluster, &address_label))
         }
         None => {
-            ambiguous_groups(&clusters).iter().for_each(|warning| output::write_stderr(warning));
+            let ambiguous = ambiguous_groups(&clusters);
+            anyhow::ensure!(ambiguous.is_empty(), "{}", ambiguous.join("\n"));
             inventory(&clusters, &address_label)
         }
     };
@@ -90,18 +91,18 @@ fn label_group(key: &str, value: &str) -> String {
     format!("label_{key}_{value}").replace(|character: char| !character.is_ascii_alphanumeric(), "_")
 }
 
-/// Warnings about different labels that give the same group, because a play would then run on more hosts than intended.
+/// Errors for different labels that give the same group, because a play would then run on more hosts than intended.
 #[must_use]
 pub fn ambiguous_groups(clusters: &[ClusterDetails]) -> Vec<String> {
     let mut labels: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (key, value) in clusters.iter().flat_map(|cluster| &cluster.labels) {
         labels.entry(label_group(key, value)).or_default().insert(format!("{key}={value}"));
     }
-    let warning = |(group, labels): (String, BTreeSet<String>)| {
+    let error = |(group, labels): (String, BTreeSet<String>)| {
         let labels = Vec::from_iter(labels).join(" and ");
-        format!("warning: group {group} has the clusters with {labels}; rename a label to tell them apart")
+        format!("group {group} would have the clusters with {labels}; rename a label to tell them apart")
     };
-    labels.into_iter().filter(|(_, labels)| labels.len() > 1).map(warning).collect()
+    labels.into_iter().filter(|(_, labels)| labels.len() > 1).map(error).collect()
 }
 
 fn host_vars(cluster: &ClusterDetails, address_label: &str) -> Json {

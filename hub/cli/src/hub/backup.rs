@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use age::{EncryptError, Encryptor, Recipient};
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 
 use proto_wire::control::BackupPart;
 use tokio_stream::StreamExt;
@@ -34,6 +34,9 @@ pub struct Backup {
     /// Encrypt the backup for this age public key (repeatable)
     #[arg(long, value_name = "KEY", value_delimiter = ',')]
     age_recipient: Vec<String>,
+    /// Write the hub's private keys and every Secret that it deploys in plain text, instead of encrypting them
+    #[arg(long, conflicts_with = "age_recipient")]
+    unencrypted: bool,
     /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
@@ -53,10 +56,22 @@ pub struct Restore {
     output: Output,
 }
 
+impl Backup {
+    /// Refuses plain text that was not asked for.
+    pub fn checked(self) -> Result<Self> {
+        ensure!(
+            self.unencrypted || !self.age_recipient.is_empty(),
+            "a backup contains the hub's private keys and every Secret that it deploys; encrypt it with \
+             --age-recipient KEY, or pass --unencrypted"
+        );
+        Ok(self)
+    }
+}
+
 /// Downloads a backup. An existing file is replaced only after the download is complete.
 pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
     let recipients = &arguments.age_recipient;
-    let encryptor = (!recipients.is_empty()).then(|| encryptor(recipients)).transpose()?;
+    let encryptor = (!arguments.unencrypted).then(|| encryptor(recipients)).transpose()?;
     let (place, reason) = (&arguments.file, &arguments.reason);
     let target = match arguments.keep {
         Some(_) => place.join(folder::file_name(now_unix_millis(), encryptor.is_some())),
@@ -76,12 +91,8 @@ pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
         })?;
     }
     let size = bytes.div_ceil(1024);
-    if recipients.is_empty() {
-        output::write_stderr(&format!("Wrote {size} KiB."));
-        output::write_stderr(
-            "warning: the backup is not encrypted, and contains the hub's private keys and every Secret it deploys; \
-             encrypt it with --age-recipient KEY",
-        );
+    if arguments.unencrypted {
+        output::write_stderr(&format!("Wrote {size} KiB, not encrypted."));
     } else {
         let count = output::count(recipients.len() as u64, "recipient");
         output::write_stderr(&format!("Wrote {size} KiB, encrypted for {count}."));

@@ -47,7 +47,10 @@ pub async fn run(action: Action, settings: &Settings) -> Result<ExitCode> {
         Action::Status(arguments) => replicas::status(client()?, arguments).await,
         Action::Add(arguments) => replicas::add(client()?, arguments).await,
         Action::Remove(arguments) => replicas::remove(client()?, arguments).await,
-        Action::Backup(arguments) => backup::backup(client()?, arguments).await,
+        Action::Backup(arguments) => {
+            let arguments = arguments.checked()?;
+            backup::backup(client()?, arguments).await
+        }
         Action::Restore(arguments) => backup::restore(&arguments, context),
         Action::Resume(arguments) => resume::run(client()?, arguments).await,
         Action::RotateCa(arguments) => rotate_ca::run(client()?, arguments).await,

@@ -67,8 +67,10 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
         && !blockers.iter().any(|blocker| blocker.fault)
         && replicas.iter().all(|replica| replica.reachable && !replica.faulty && replica.not_voting_reason.is_none());
     let last_backup = response.backup_time.as_ref().map(|time| utc(proto_wire::unix_millis(time)));
-    let backup =
-        format!("\nLast backup: {}\n", last_backup.as_deref().unwrap_or("none recorded; run `drover hub backup FILE`"));
+    let backup = format!(
+        "\nLast backup: {}\n",
+        last_backup.as_deref().unwrap_or("none recorded; run `drover hub backup FILE --age-recipient KEY`")
+    );
     let mut notes = String::new();
     for blocker in &blockers {
         notes.push('\n');

@@ -434,6 +434,7 @@ impl Recipe {
             additions,
             providers: Vec::new(),
             decryption_key: self.decryption_key.clone(),
+            source_namespaces: self.source_namespaces.clone(),
         }
     }
 }
@@ -564,6 +565,7 @@ fn input_digest(input: &RenderInput) -> Digest {
         additions,
         providers,
         decryption_key,
+        source_namespaces,
     } = input;
     let how = match how {
         Engine::Manifests => json!("manifests"),
@@ -583,6 +585,8 @@ fn input_digest(input: &RenderInput) -> Digest {
         Some(name) => json!([key, bundle.split_once('/').map(|(source, _)| source), name]),
         None => key,
     };
+    let key =
+        if decryption_key.is_some() && source_namespaces.is_some() { json!([key, source_namespaces]) } else { key };
     let key = if supplied.is_empty() { key } else { json!([key, supplied]) };
     let key = match late {
         Some(late) => json!([key, Vec::from_iter(late.names.iter().map(|(name, form)| (name, form.as_str())))]),

@@ -111,7 +111,7 @@ fn only_overrides_select_by_facts() {
         ("Bundle", "targets: [{ARM}]", refused),
         ("VariableSet", "ARM, variables: {a: b}", refused),
         ("RolloutPolicy", "waves: [{name: a, ARM}]", refused),
-        ("Source", "url: 'https://git.example.com/a.git', may: {clusters: {ARM}}", refused),
+        ("Source", "url: 'https://git.example.com/a.git', may: {namespaces: [], clusters: {ARM}}", refused),
         ("RoleBinding", "role: viewer, subjects: [{kind: Operator, name: a}], clusters: {ARM}", refused),
         ("Bundle", "variables: {a: {}}, overrides: [{ARM, variables: {a: b}}]", "needs a default"),
         ("Bundle", "overrides: [{selector: {matchLabels: {facts.drover.dev/ach: a}}}]", "unknown fact"),

@@ -662,6 +662,7 @@ impl BundleGoalsBuilder<'_> {
     /// Checks the objects against the source's permissions.
     fn check_permissions(&self, meta: &VariantMeta, tables: &Tables, found: &mut Vec<String>) {
         let Some(may) = &self.inputs.catalog.may else { return };
+        found.extend(super::forbidden::forbidden_files(may, meta));
         // If no name contains a variable, all tables give the same result.
         let tables = tables.iter().map(|(table, _)| table).take(if meta.binds_identities() { usize::MAX } else { 1 });
         for table in tables {

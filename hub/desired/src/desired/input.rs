@@ -53,6 +53,8 @@ pub struct RenderInput {
     pub providers: Vec<Provider>,
     /// The name of the credentials that decrypt the files of the bundle's source.
     pub decryption_key: Option<String>,
+    /// The `may.namespaces` of that source, outside which no file is decrypted; `None` for the root source.
+    pub source_namespaces: Option<Vec<String>>,
 }
 
 impl RenderInput {

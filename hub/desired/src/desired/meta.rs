@@ -22,6 +22,7 @@ use serde_json::{Value as Json, json};
 use super::literals::Literals;
 use super::object_labels::BoundLabel;
 use crate::removals::{Crd, Identities};
+use crate::source::catalog::EncryptedFor;
 use crate::source::encrypted::MERGE_KEY_RULES;
 use crate::source::kind_scope;
 
@@ -62,6 +63,8 @@ pub struct ObjectMeta {
     pub is_dormant_hook: bool,
     /// Whether it is a Secret that the spoke decrypts.
     pub is_encrypted: bool,
+    /// The files of such a Secret, each with the namespaces that it was encrypted for.
+    pub encrypted_for: Box<[(String, EncryptedFor)]>,
     /// Whether it is a file of encrypted variables that the spoke must merge after decryption.
     pub has_merge_keys: bool,
     /// Whether it has placeholders for generated values.
@@ -91,6 +94,17 @@ pub type Contents = BTreeMap<Identity, Digest>;
 pub fn playbook_identity(playbooks: &Playbooks) -> Identity {
     let kind = GroupKind { group: ansible::GROUP.into(), kind: "Playbook".into() };
     Identity { kind, namespace: String::new(), name: playbooks.bundle.clone() }
+}
+
+fn encrypted_for(manifest: &Json) -> Box<[(String, EncryptedFor)]> {
+    let Some(files) = manifest[encrypted::FILES_FIELD].as_str() else { return Box::default() };
+    // A spoke cannot decrypt files that do not decode either.
+    let files: BTreeMap<String, EncryptedFile> = serde_json::from_str(files).unwrap_or_default();
+    let mut found = BTreeSet::new();
+    for (path, file) in &files {
+        found.extend(EncryptedFor::of(file).into_iter().map(|owner| (path.clone(), owner)));
+    }
+    found.into_iter().collect()
 }
 
 impl VariantMeta {
@@ -233,6 +247,7 @@ impl ObjectMeta {
             policy,
             is_dormant_hook,
             is_encrypted,
+            encrypted_for: encrypted_for(&manifest),
             has_merge_keys,
             is_template,
             has_decrypted_values,

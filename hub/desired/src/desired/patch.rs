@@ -78,7 +78,13 @@ impl RecipeBuilder<'_> {
                 continue;
             }
             if let Some(bytes) = bytes {
-                map.insert("patch".into(), String::from_utf8_lossy(&bytes).into_owned().into());
+                let Ok(text) = str::from_utf8(&bytes) else {
+                    build
+                        .defects
+                        .push(self.item.defect(&field, format!("{name} is not valid UTF-8; convert the file")));
+                    continue;
+                };
+                map.insert("patch".into(), text.into());
             }
             let (file, line) = (&self.item.file, self.item.line_of(&field));
             inlined.push(Arc::new(Patch::new(file, line, &name, Json::Object(map))));

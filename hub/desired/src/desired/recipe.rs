@@ -41,6 +41,8 @@ pub struct Recipe {
     pub(super) providers: Vec<Arc<ProviderRecipe>>,
     /// The name of the credentials that decrypt the files of its source.
     pub decryption_key: Option<String>,
+    /// The `may.namespaces` of its source; `None` for the root source.
+    pub(super) source_namespaces: Option<Vec<String>>,
     /// Whether a symbolic link was met while collecting its files.
     pub(super) follows_links: bool,
     /// The names of all `${…}` in its values files, listed or not.

@@ -103,7 +103,8 @@ impl RecipePasses {
                     let reads = RefCell::default();
                     let builder =
                         RecipeBuilder { item, snapshot: TrackedTree::new(snapshot, &reads), boundaries, rules };
-                    let build = builder.build(settings(item, catalog.may.as_ref()));
+                    let mut build = builder.build(settings(item, catalog.may.as_ref()));
+                    build.recipe.source_namespaces = catalog.may.as_ref().map(|may| may.allowed_namespaces().to_vec());
                     BuiltRecipe::new(build, reads.take())
                 });
                 budget.scanned_paths = budget.scanned_paths.saturating_add(built.scanned_paths);

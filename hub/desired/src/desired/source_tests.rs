@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proto_model::Digest;
 
-use super::source_recipes;
+use super::{SharedDeclarations, source_recipes};
 use crate::limits;
 use crate::source::catalog::spec::May;
 use crate::source::catalog::{API_VERSION, Cache, Catalog, DurationSpec, Parsed, parse, parse_within};
@@ -90,7 +90,8 @@ fn source_declares_only_permitted_kinds() {
         document("Source", "more", "{url: \"https://h/x\"}"),
     ]
     .concat();
-    let parsed = parse_team(&all, &May::default(), None);
+    let declaring = |kinds: &str| may(&format!(r#"{{"namespaces": [], "declare": [{kinds}]}}"#));
+    let parsed = parse_team(&all, &declaring(r#""Bundle", "RolloutPolicy""#), None);
     assert_eq!(parsed.catalog.bundles.keys().collect::<Vec<_>>(), ["team/web"]);
     assert_eq!(parsed.catalog.policies.keys().collect::<Vec<_>>(), ["team/slow"]);
     assert!(parsed.catalog.clusters.is_empty() && parsed.catalog.variable_sets.is_empty());
@@ -107,11 +108,11 @@ fn source_declares_only_permitted_kinds() {
         "{found:?}"
     );
 
-    let more = parse_team(&all, &may(r#"{"declare": ["Bundle", "RolloutPolicy", "VariableSet"]}"#), None);
+    let more = parse_team(&all, &declaring(r#""Bundle", "RolloutPolicy", "VariableSet""#), None);
     assert_eq!(more.catalog.variable_sets.len(), 1);
     // A kind that is no longer permitted loses its last valid version, even if its file is unreadable.
     for text in [&*all, "oops: ["] {
-        let less = parse_team(text, &may(r#"{"declare": ["Bundle"]}"#), Some(&more.catalog));
+        let less = parse_team(text, &declaring(r#""Bundle""#), Some(&more.catalog));
         assert!(less.catalog.variable_sets.is_empty() && less.catalog.policies.is_empty(), "{text}");
     }
     // Bundles are the exception: they are held unchanged.
@@ -119,6 +120,70 @@ fn source_declares_only_permitted_kinds() {
     assert!(none.catalog.held["team/web"].contains("may not declare a Bundle"), "{:?}", none.catalog.held);
     assert!(none.catalog.bundles.contains_key("team/web"));
     assert_eq!(none.defects.iter().filter(|defect| defect.bundle.as_deref() == Some("team/web")).count(), 1);
+}
+
+#[test]
+fn source_without_namespaces_stays_declared_and_its_bundles_are_held() {
+    let root = snapshot(&[("drover.yaml", &document("Source", "team", "{url: \"https://h/x\"}"))]);
+    let root = parse(&root, "main", None, &mut Cache::default());
+    assert!(messages(&root)[0].contains("defect: Source team has no may.namespaces"), "{:?}", root.defects);
+
+    let text = document("Bundle", "web", "{namespace: shop}");
+    let mut stored = parse_team(&text, &may(r#"{"namespaces": ["shop"]}"#), None).catalog;
+    stored.may = Some(may(r#"{"declare": ["Bundle", "RolloutPolicy"]}"#));
+    let stored = Catalog::decode(&stored.encode()).unwrap();
+    for last in [Some(&stored), None] {
+        let catalog = parse_team(&text, &root.catalog.sources["team"].spec.may, last).catalog;
+        assert!(catalog.held["team/web"].contains("add `may: {namespaces: [shop]}`"), "{:?}", catalog.held);
+        assert_eq!(catalog.bundles.contains_key("team/web"), last.is_some());
+    }
+}
+
+#[test]
+fn source_uses_the_default_policy_of_the_root_unless_it_may_declare_its_own() {
+    let root = document("RolloutPolicy", "default", "{waves: [{name: gated, approval: required}]}")
+        + &document("RolloutPolicy", "fast", "{waves: [{name: all}]}");
+    let root = parse(&snapshot(&[("drover.yaml", &root)]), "main", None, &mut Cache::default()).catalog;
+    let own = |name: &str| document("RolloutPolicy", name, "{waves: [{name: own}]}");
+    let (closed, open) =
+        (may(r#"{"namespaces": []}"#), may(r#"{"namespaces": [], "declare": ["Bundle", "RolloutPolicy"]}"#));
+    for (may, spec, policy, expected) in [
+        (&closed, "{}", String::new(), Ok("gated")),
+        (&closed, "{rollout: default}", String::new(), Ok("gated")),
+        (&closed, "{}", own("default"), Err("`may: {declare: [Bundle, RolloutPolicy]}`")),
+        (&closed, "{rollout: mine}", own("mine"), Err("`may: {declare: [Bundle, RolloutPolicy]}`")),
+        (&closed, "{rollout: fast}", String::new(), Err("`may: {rollouts: [default, fast]}`")),
+        (&open, "{}", own("default"), Ok("own")),
+    ] {
+        let team = parse_team(&(document("Bundle", "web", spec) + &policy), may, None).catalog;
+        match expected {
+            Ok(wave) => {
+                let policy = SharedDeclarations::of([&root, &team]).policy(&team, &team.bundles["team/web"]).unwrap();
+                assert!(team.held.is_empty() && policy.waves[0].name.as_deref() == Some(wave), "{spec}: {policy:?}");
+            }
+            Err(line) => assert!(team.held["team/web"].contains(line), "{spec}: {:?}", team.held),
+        }
+        let without_default = Catalog::default();
+        assert_eq!(
+            SharedDeclarations::of([&without_default, &team]).default_policy(),
+            None,
+            "no team sets it for others"
+        );
+    }
+}
+
+#[test]
+fn invalid_policy_of_the_root_holds_the_bundles_of_a_source() {
+    let root = |approval: &str, last: Option<&Catalog>| {
+        let text = document("RolloutPolicy", "default", &format!("{{waves: [{{name: all, approval: {approval}}}]}}"));
+        parse(&snapshot(&[("drover.yaml", &text)]), "main", last, &mut Cache::default()).catalog
+    };
+    for limit in [r#"{"namespaces": []}"#, r#"{"namespaces": [], "rollouts": ["default"]}"#] {
+        let team = parse_team(&document("Bundle", "web", "{}"), &may(limit), None).catalog;
+        let policy = |root: Catalog| SharedDeclarations::of([&root, &team]).policy(&team, &team.bundles["team/web"]);
+        assert!(policy(root("none", None)).is_ok());
+        assert!(policy(root("requird", None)).is_err() && policy(root("requird", Some(&root("none", None)))).is_err());
+    }
 }
 
 #[test]
@@ -148,6 +213,7 @@ fn source_uses_only_permitted_chart_credentials() {
         let helm = format!("{{oci: \"oci://r/charts\", chart: web, version: 1.0.0{credentials}}}");
         document("Bundle", "web", &format!("{{render: {{helm: {helm}}}}}"))
     };
+    let may = |text: &str| May { namespaces: Some(Vec::new()), ..may(text) };
     let hold_reason =
         |text: &str, limit: &str| parse_team(text, &may(limit), None).catalog.held.get("team/web").cloned();
     assert_eq!(hold_reason(&chart(""), "{}"), None);
@@ -159,7 +225,7 @@ fn source_uses_only_permitted_chart_credentials() {
     }
     // Credentials that are no longer permitted are not used for the last valid version either.
     let before = parse_team(&chart(", credentials: charts"), &may(r#"{"credentials": ["charts"]}"#), None);
-    let after = parse_team(&chart(", credentials: charts"), &May::default(), Some(&before.catalog));
+    let after = parse_team(&chart(", credentials: charts"), &may("{}"), Some(&before.catalog));
     assert!(source_recipes(&after.catalog, &snapshot(&[]), "1.33".into()).recipes.is_empty());
 }
 
@@ -168,7 +234,10 @@ fn invalid_source_keeps_last_valid_version() {
     let root = |text: &str, last: Option<&Catalog>| {
         parse(&snapshot(&[("drover.yaml", text)]), "main", last, &mut Cache::default())
     };
-    let good = root(&document("Source", "team", "{url: \"https://h/team.git\", poll: 5m, ref: v1}"), None);
+    let good = root(
+        &document("Source", "team", "{url: \"https://h/team.git\", poll: 5m, ref: v1, may: {namespaces: [a]}}"),
+        None,
+    );
     assert_eq!(messages(&good), <[&str; 0]>::default());
     let spec = &good.catalog.sources["team"].spec;
     assert_eq!((&*spec.reference, spec.poll), ("v1", Some(DurationSpec::minutes(5))));
@@ -187,7 +256,7 @@ fn invalid_source_keeps_last_valid_version() {
 fn reports_each_source_over_the_limit() {
     let mut text = String::new();
     for index in 0..limits::SOURCES_MAX + 2 {
-        text += &document("Source", &format!("s{index:03}"), "{url: \"https://h/x\"}");
+        text += &document("Source", &format!("s{index:03}"), "{url: \"https://h/x\", may: {namespaces: [a]}}");
     }
     let parsed = parse(&snapshot(&[("drover.yaml", &text)]), "main", None, &mut Cache::default());
     assert_eq!(parsed.catalog.sources.len(), limits::SOURCES_MAX);

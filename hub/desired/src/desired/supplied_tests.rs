@@ -34,7 +34,7 @@ fn outcome(place: &str, reference: &str, stored: &str, may: Option<May>) -> Stri
     let snapshot =
         snapshot(&[("drover.yaml", &declarations), ("b/Chart.yaml", "{apiVersion: v2, name: b, version: 1.0.0}")]);
     let mut catalog = catalog(&snapshot);
-    catalog.may = may;
+    catalog.may = may.map(|may| May { namespaces: Some(vec!["*".into()]), ..may });
     let (catalog, source_recipes) = (&catalog, &source_recipes(&catalog, &snapshot, "1.33".into()));
     let clusters =
         &[ClusterFacts { labels: entries("cloud=aws"), variables: Some(entries(stored)), ..Default::default() }];

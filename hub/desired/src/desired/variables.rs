@@ -61,6 +61,7 @@ pub struct SharedDeclarations<'a> {
     default_policy: Option<&'a RolloutPolicySpec>,
     /// By name. `None` without the root source, as when a source plans its renderings.
     root_policies: Option<BTreeMap<&'a str, &'a RolloutPolicySpec>>,
+    has_invalid_default: bool,
     uses_examples: bool,
     lacks_withheld_goals: bool,
     /// Whether an error in Git holds the whole bundle, whichever clusters it hits.
@@ -83,10 +84,11 @@ impl<'a> SharedDeclarations<'a> {
             common.variable_sets.extend(&catalog.variable_sets);
             common.health_checks.extend(&catalog.health_checks);
             if catalog.may.is_none() && common.root_policies.is_none() {
-                common.root_policies = Some(catalog.policies.values().map(|one| (&*one.name, &one.spec)).collect());
+                let valid = catalog.policies.values().filter(|one| !catalog.invalid_policies.contains(&one.name));
+                common.has_invalid_default = catalog.invalid_policies.contains(DEFAULT_POLICY);
+                common.root_policies = Some(valid.map(|one| (&*one.name, &one.spec)).collect());
+                common.default_policy = catalog.policy_named(DEFAULT_POLICY).map(|policy| &policy.spec);
             }
-            let policies = &mut catalog.policies.values().filter(|policy| policy.name == DEFAULT_POLICY);
-            common.default_policy = common.default_policy.or_else(|| policies.next().map(|policy| &policy.spec));
         }
         common
     }
@@ -145,17 +147,20 @@ impl<'a> SharedDeclarations<'a> {
         self.uses_examples
     }
 
-    /// The policy for bundles that name none and whose own source has no default.
+    /// The root source's policy for bundles that name none and whose own source has no default.
     #[must_use]
     pub fn default_policy(&self) -> Option<&'a RolloutPolicySpec> {
         self.default_policy
     }
 
-    /// The rollout policy of a bundle of `catalog`. Fails if `may.rollouts` requires one that the root source lacks.
+    /// The rollout policy of a bundle of `catalog`. Fails if it needs one of the root source that is missing or invalid.
     pub(super) fn policy(&self, catalog: &Catalog, bundle: &Declared<BundleSpec>) -> Result<RolloutPolicySpec, String> {
         let may = catalog.may.as_ref().filter(|_| catalog.uses_root_policies());
         let Some((may, root)) = may.zip(self.root_policies.as_ref()) else {
             let named = catalog.policy_of(bundle).map(|policy| &policy.spec);
+            if named.is_none() && self.has_invalid_default {
+                return Err("the root source's RolloutPolicy default is invalid; ask its owners to correct it".into());
+            }
             return Ok(named.or(self.default_policy).cloned().unwrap_or_else(RolloutPolicySpec::built_in));
         };
         let name = may.policy_for(&bundle.spec).or(bundle.spec.rollout.as_deref()).unwrap_or_default();
@@ -194,6 +199,7 @@ impl<'a> SharedDeclarations<'a> {
     pub(super) fn has_same_rules(&self, other: &Self) -> bool {
         let checks = |one: &Self| Vec::from_iter(one.health_checks.iter().map(|check| (&check.name, &check.spec)));
         checks(self) == checks(other)
+            && self.has_invalid_default == other.has_invalid_default
             && (self.default_policy, &self.root_policies) == (other.default_policy, &other.root_policies)
     }
 

@@ -26,6 +26,7 @@ mod image_policies;
 mod image_spec;
 pub(crate) mod known_labels;
 mod metric_spec;
+mod namespaces;
 mod notification_spec;
 mod notifications;
 mod parse;
@@ -60,6 +61,7 @@ pub use amount::{Amount, DurationSpec};
 pub use facts::CLUSTER_VERSION;
 pub use guard::{Allowance, Guard, GuardSpec};
 pub use ignored_files::IgnoredFile;
+pub use namespaces::{EncryptedFor, foreign_file};
 pub use notifications::is_repository;
 pub(crate) use parse::directory;
 pub use parse::{Cache, Parsed, parse, parse_with_ignored, parse_within};
@@ -89,6 +91,10 @@ pub struct Catalog {
     pub bundles: BTreeMap<String, Declared<BundleSpec>>,
     /// By full name.
     pub policies: BTreeMap<String, Declared<RolloutPolicySpec>>,
+    /// The names of the policies whose declaration is invalid. The change may have been meant to add a gate, so they hold
+    /// the bundles of other sources too. Only the leader needs them, so they are not stored.
+    #[serde(skip)]
+    pub invalid_policies: BTreeSet<String>,
     /// Additional sources, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sources: BTreeMap<String, Declared<SourceSpec>>,

@@ -47,6 +47,24 @@ pub fn from_documents(bytes: &[u8], documents: &[Document]) -> Option<Result<Enc
     })
 }
 
+/// The documents of a YAML or JSON file, as SOPS would read them.
+#[must_use]
+pub fn documents(bytes: &[u8]) -> Option<Vec<Node>> {
+    Some(yaml::read(bytes).ok()?.iter().map(|document| convert(&document.root)).collect())
+}
+
+/// Whether a file has no ciphertext, and values that SOPS would encrypt and Drover would then decrypt. Of Kubernetes
+/// objects, that is true only for Secrets.
+#[must_use]
+pub fn has_plain_values(bytes: &[u8]) -> bool {
+    let has_values = |document: &Node| match document.get("apiVersion").and(document.get("kind")) {
+        Some(_) => document.plain_secret_field().is_some(),
+        None => document.has_values(),
+    };
+    !String::from_utf8_lossy(bytes).contains("ENC[AES256_GCM,")
+        && documents(bytes).is_none_or(|documents| documents.iter().any(has_values))
+}
+
 /// Whether a document was empty, or had only comments, before SOPS added its section.
 #[must_use]
 pub fn is_only_metadata(root: &yaml::Node) -> bool {

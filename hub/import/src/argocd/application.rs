@@ -110,7 +110,11 @@ pub(super) fn read(
         None => clusters.destination(context, &destination)?,
     };
     if spec.get("project").text().is_some_and(|project| project != "default") {
-        context.note(&spec.get("project"), Untranslated, "the project's limits do not apply; use a Source with `may`");
+        context.note(
+            &spec.get("project"),
+            Untranslated,
+            "the project's limits do not apply; use a Source with `may.namespaces`",
+        );
     }
     let annotations = application.get("metadata.annotations");
     for key in annotations.map().keys() {

@@ -328,7 +328,14 @@ fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mu
     let mut patches = options.get("patches").list();
     for patch in patches.iter_mut().filter_map(Json::as_object_mut) {
         if let Some(Json::String(path)) = patch.remove("path") {
-            patch.insert("patch".into(), context.repository.text(&join(folder, &path).unwrap_or_default()).into());
+            let text = join(folder, &path).and_then(|file| context.repository.exact_text(&file));
+            if text.is_none() {
+                unit.block(
+                    &options.get("patches"),
+                    "a patch file is missing or not UTF-8; correct it, and import again",
+                );
+            }
+            patch.insert("patch".into(), text.unwrap_or_default().into());
         }
     }
     fields["patches"] = patches.into();

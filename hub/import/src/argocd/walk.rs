@@ -217,7 +217,7 @@ impl<'a> Walk<'a> {
         }
         if object.kind() == "AppProject" {
             return context.report([object.root().skip(
-                "projects are not translated; use a Source with `may` for its limits, a RoleBinding for its roles \
+                "projects are not translated; use a Source with `may.namespaces` for its limits, a RoleBinding for its roles \
                  and a RolloutPolicy with `windows` for its sync windows",
             )]);
         }

@@ -167,7 +167,8 @@ impl Finisher<'_> {
     }
 
     fn set(&mut self, file: &str, text: Option<String>) -> bool {
-        let is_new = text != self.text(file);
+        // An edit would replace the characters of a file that is not UTF-8.
+        let is_new = text != self.text(file) && (text.is_none() || self.repository.exact_text(file).is_some());
         if is_new {
             self.changes.insert(file.to_owned(), text);
         }

@@ -37,15 +37,19 @@ pub(super) fn read(reader: &Reader<'_>, layers: &[Field<'_>], unit: &mut Unit) -
         // Unlike in Drover, files win over inline values.
         for field in layer.get("helm.valuesFiles").items() {
             let file = join(reader.folder, &field.text().unwrap_or_default()).filter(|file| repository.has_file(file));
-            let text = file.as_ref().map(|file| repository.text(file)).unwrap_or_default();
-            match (file, values::parse(&text)) {
-                (Some(_), Some(parsed)) if has_templates(&text) => add_values(reader, unit, &field, parsed, is_literal),
+            let text = file.as_ref().and_then(|file| repository.exact_text(file));
+            match (file, text.and_then(values::parse)) {
+                (Some(_), Some(parsed)) if text.is_some_and(has_templates) => {
+                    add_values(reader, unit, &field, parsed, is_literal)
+                }
                 (Some(file), Some(parsed)) => {
                     values::remove(&mut unit.values, &parsed);
                     unit.values_files.push(file);
                 }
-                _ => unit
-                    .block(&field, "the file is missing or not a YAML map; correct it, and list it in `valuesFiles`"),
+                _ => unit.block(
+                    &field,
+                    "the file is missing or not a YAML map in UTF-8; correct it, and list it in `valuesFiles`",
+                ),
             }
         }
     }

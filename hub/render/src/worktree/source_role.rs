@@ -117,10 +117,12 @@ impl SourceRole {
         &self.source
     }
 
-    /// Whether the root source declares this source without a decryption key. The root's own key is not in Git.
+    /// Whether the root source gives this source no decryption key of its own. The root's own key is not in Git.
     pub(super) fn lacks_key(&self) -> bool {
-        let declared = self.root.as_ref().and_then(|root| root.sources.get(&self.source));
-        declared.is_some_and(|source| source.spec.decryption_key.is_none())
+        let Some(root) = &self.root else { return false };
+        let all = root.sources.values().map(|source| &source.spec);
+        let declared = root.sources.get(&self.source);
+        declared.is_some_and(|source| source.spec.decryption_key.is_none() || source.spec.shares_key(all))
     }
 
     /// Describes the role for messages; `None` for the root source, which has no restrictions.
@@ -197,6 +199,36 @@ mod tests {
             let found = read(&theirs, &role).1;
             assert!(found.len() == 1 && found[0].starts_with("drover.yaml:1: defect: "), "{found:?}");
             assert!(found[0].contains("namespace kube-system is not allowed for this source"), "{found:?}");
+        }
+    }
+
+    /// The hub has no key for a Secret, so the ciphertext need not be real.
+    fn encrypted_secret(metadata: &str, options: &str) -> String {
+        let value = "ENC[AES256_GCM,data:aGk=,iv:aGk=,tag:aGk=,type:str]";
+        format!(
+            "apiVersion: v1\nkind: Secret\nmetadata: {{{metadata}}}\nstringData:\n  password: {value}\nsops:\n  \
+             age: [{{recipient: age1a, enc: a}}]\n  lastmodified: '2026-01-01T00:00:00Z'\n  mac: {value}\n  \
+             encrypted_regex: ^stringData$\n  {options}\n"
+        )
+    }
+
+    #[test]
+    fn a_team_has_only_files_of_its_own_namespaces_decrypted() {
+        let bundle = "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {name: app}\n\
+                      spec: {namespace: team-a, targets: [{selector: {}}]}\n";
+        let own = encrypted_secret("name: a, namespace: team-a", "");
+        for (file, expected) in [
+            (own.clone(), None),
+            (encrypted_secret("name: a", ""), Some("a.yaml names no namespace")),
+            (encrypted_secret("name: a, namespace: team-a", "mac_only_encrypted: true"), Some("mac_only_encrypted")),
+            (format!("{own}---\n{}", encrypted_secret("name: b, namespace: bank", "")), Some("for another namespace")),
+        ] {
+            let team = tree(&[("drover.yaml", bundle), ("a.yaml", &file)]);
+            assert_eq!(read(&team, &SourceRole::default()).1, [""; 0], "the root source is unrestricted");
+            for root in [tree(&[("drover.yaml", &(CLUSTERS.to_owned() + TEAM))]), tree(&[("drover.yaml", TEAM)])] {
+                let found = read(&team, &SourceRole::of(root.path(), "team").unwrap()).1.concat();
+                assert!(expected.map_or(found.is_empty(), |text| found.contains(text)), "{expected:?}: {found}");
+            }
         }
     }
 

@@ -417,17 +417,15 @@ impl Publisher {
     }
 }
 
-/// Whether a source's new catalog changes what the bundles of every source get. Other sources can use all of the
-/// root's policies, and only the default of any other.
+/// Whether a source's new catalog changes what the bundles of every source get. Other sources can use the root's
+/// policies.
 fn affects_other_sources(old: &Catalog, new: &Catalog) -> bool {
-    let has_shared_policies = |catalog: &Catalog| {
-        !catalog.policies.is_empty()
-            && (catalog.may.is_none() || desired::SharedDeclarations::of([catalog]).default_policy().is_some())
-    };
     old.clusters != new.clusters
         || old.variable_sets != new.variable_sets
         || old.health_checks != new.health_checks
-        || old.policies != new.policies && [old, new].into_iter().any(has_shared_policies)
+        || old.may.is_none()
+            && new.may.is_none()
+            && (old.policies != new.policies || old.invalid_policies != new.invalid_policies)
 }
 
 fn is_publish_command(command: &Command) -> bool {

@@ -25,7 +25,11 @@ use crate::{ROOT_SOURCE, limits};
 /// Starts the source tasks for each term as leader, until the hub stops.
 pub(crate) async fn run(service: Arc<SourceService>, dir: DataDir, args: Run, fetcher: Fetcher) {
     let (mut terms, mut stop) = (service.leader.terms(), service.stop.clone());
-    let dirs = SourceDirs { mirrors: dir.sources(), credentials: args.credentials_dir.clone() };
+    let dirs = SourceDirs {
+        mirrors: dir.sources(),
+        credentials: args.credentials_dir.clone(),
+        root_key: args.decryption_key.clone(),
+    };
     loop {
         tokio::select! {
             () = stopping(&mut stop) => return,

@@ -31,6 +31,8 @@ pub(super) struct SourceDirs {
     pub(super) mirrors: PathBuf,
     /// Contains one folder per set of credentials.
     pub(super) credentials: Option<PathBuf>,
+    /// The folder in `credentials` with the root source's age keys, which no other source gets.
+    pub(super) root_key: Option<String>,
 }
 
 /// Reconciles the pollers with the declared sources until the hub stops.
@@ -184,7 +186,8 @@ impl Supervisor {
             }
             !ended
         });
-        let wanted: Vec<SourceConfig> = self.declared.iter().map(|(name, spec)| self.dirs.spec(name, spec)).collect();
+        let wanted: Vec<SourceConfig> =
+            self.declared.iter().map(|(name, spec)| self.dirs.spec(name, spec, &self.declared)).collect();
         let running = self.running.iter().map(|(name, one)| (name.clone(), &one.spec)).collect();
         self.service.status.retain_sources(|name| {
             name == ROOT_SOURCE || self.declared.contains_key(name) || state.fleet().sources().contains_key(name)
@@ -319,7 +322,8 @@ impl Supervisor {
 }
 
 impl SourceDirs {
-    fn spec(&self, name: &str, declared: &SourceSpec) -> SourceConfig {
+    fn spec(&self, name: &str, declared: &SourceSpec, all: &BTreeMap<String, SourceSpec>) -> SourceConfig {
+        let is_shared = declared.decryption_key == self.root_key || declared.shares_key(all.values());
         let folder = self.credentials.as_ref().zip(declared.credentials.as_ref()).map(|(dir, name)| dir.join(name));
         SourceConfig {
             name: name.to_owned(),
@@ -330,7 +334,7 @@ impl SourceDirs {
             token_file: None,
             credentials: declared.credentials.clone(),
             credentials_dir: self.credentials.clone(),
-            decryption_key: declared.decryption_key.clone(),
+            decryption_key: if is_shared { None } else { declared.decryption_key.clone() },
             poll: declared.poll.map(|poll| Duration::from_secs(poll.secs)),
             follows_rewinds: declared.on_rewind == OnRewind::Follow,
             signers: (declared.verify == Verify::Required).then(|| Signers::Keys(declared.keys.clone())),
@@ -364,7 +368,35 @@ mod tests {
 
     fn spec(name: &str, url: &str) -> SourceConfig {
         let declared: SourceSpec = serde_json::from_value(serde_json::json!({"url": url})).unwrap();
-        SourceDirs { mirrors: "/mirrors".into(), credentials: Some("/credentials".into()) }.spec(name, &declared)
+        dirs().spec(name, &declared, &BTreeMap::new())
+    }
+
+    fn dirs() -> SourceDirs {
+        SourceDirs {
+            mirrors: "/mirrors".into(),
+            credentials: Some("/credentials".into()),
+            root_key: Some("root".into()),
+        }
+    }
+
+    #[test]
+    fn a_source_gets_no_key_that_opens_the_files_of_other_namespaces() {
+        let sources = [
+            ("copy", "root", "shop", false),
+            ("shop", "shop", "shop", true),
+            ("shop-jobs", "shop", "shop", true),
+            ("bank", "common", "bank", false),
+            ("mail", "common", "mail", false),
+        ];
+        let declared = sources.map(|(name, key, namespace, _)| {
+            let spec =
+                serde_json::json!({"url": "https://h/x", "decryptionKey": key, "may": {"namespaces": [namespace]}});
+            (name.to_owned(), serde_json::from_value::<SourceSpec>(spec).unwrap())
+        });
+        let all = BTreeMap::from(declared);
+        for (name, _, _, has_key) in sources {
+            assert_eq!(dirs().spec(name, &all[name], &all).decryption_key.is_some(), has_key, "{name}");
+        }
     }
 
     fn fleet(root: &str, others: &[&str], bundles: &[&str]) -> Fleet {

@@ -56,7 +56,7 @@ fn invalid_declarations_are_defects_that_quote_no_secret() {
         ("Notification", "{receiver: chat, bundles: [web]}", "note: unknown bundle"),
         ("Notification", "{receiver: chat, maxOffline: 1}", "spec.maxOffline does not apply"),
         ("Notification", "{receiver: git, events: [failed]}", "spec.events does not apply"),
-        ("Source", "{url: 'https://h/x', may: {receivers: [mail]}}", "unknown receiver"),
+        ("Source", "{url: 'https://h/x', may: {namespaces: [], receivers: [mail]}}", "unknown receiver"),
     ] {
         let found = parse(&[chat("chat"), git.clone(), document(kind, "x", spec)], None, None).defects;
         let found: Vec<String> = found.iter().map(ToString::to_string).collect();
@@ -97,7 +97,11 @@ fn a_tenant_gets_only_its_own_events_and_allowed_receivers() {
     assert!(parse(&["oops: [".into()], Some(&may(&[])), Some(&parsed.catalog)).catalog.notifications.is_empty());
 
     let receivers = |allowed: &str, source: &str| {
-        let team = document("Source", "team", &format!("{{url: 'https://h/x', may: {{receivers: [{allowed}]}}}}"));
+        let team = document(
+            "Source",
+            "team",
+            &format!("{{url: 'https://h/x', may: {{namespaces: [], receivers: [{allowed}]}}}}"),
+        );
         let all = document("Notification", "all", "{receiver: platform, sources: ['*']}");
         let root = parse(&[chat("team"), chat("platform"), team, all], None, None).catalog;
         let subscriptions = Subscriptions::new("main", &(&root).into(), |_| Some((&parsed.catalog).into()));

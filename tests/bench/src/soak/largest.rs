@@ -138,7 +138,7 @@ fn open_console(fleet: &LoadedHub) -> Result<()> {
 /// The restored hub must know every store and bundle.
 fn restore_backup(fleet: &mut LoadedHub) -> Result<()> {
     let (start, file) = (Instant::now(), fleet.hub.processes.fleet.dir().join("backup.tar.zst"));
-    fleet.hub.processes.fleet.drover(&["hub", "backup", &file.to_string_lossy()])?;
+    fleet.hub.processes.fleet.drover(&["hub", "backup", "--unencrypted", &file.to_string_lossy()])?;
     record_time(&format!("A backup of {} MiB", fs::metadata(&file)?.len() >> 20), start);
     let (address, clusters) = (fleet.hub.address(1).to_owned(), fleet.clusters);
     fleet.stop();

@@ -88,7 +88,12 @@ fn kill_leader(fleet: &mut LoadedHub, operator: &Operator, times: &mut Recoverie
 /// The stores run one commit more than the backup has. The time starts with the loss of all replicas.
 fn restore(fleet: &mut LoadedHub) -> Result<Duration> {
     let file = fleet.hub.processes.fleet.dir().join("backup.tar.zst");
-    fleet.hub.processes.fleet.drover(&["hub", "backup", file.to_str().context("the folder's name is not UTF-8")?])?;
+    fleet.hub.processes.fleet.drover(&[
+        "hub",
+        "backup",
+        "--unencrypted",
+        file.to_str().context("the folder's name is not UTF-8")?,
+    ])?;
     let change = publish(fleet)?;
     until_healthy(fleet, &change, Instant::now())?;
     fleet.wait_quiet()?;

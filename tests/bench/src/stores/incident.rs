@@ -61,8 +61,14 @@ pub(crate) fn run(size: Size, rounds: usize) -> Result<()> {
     let compare = |load: &str, times: &Times| {
         Figure::of_times(format!("A rollback {load}"), times, &idle, "in an idle hub").target(3.0).record();
     };
-    let backup =
-        |number| fleet.drover(&["hub", "backup", &fleet.dir().join(format!("{number}.tar.zst")).to_string_lossy()]);
+    let backup = |number| {
+        fleet.drover(&[
+            "hub",
+            "backup",
+            "--unencrypted",
+            &fleet.dir().join(format!("{number}.tar.zst")).to_string_lossy(),
+        ])
+    };
     compare(
         "during backups",
         &operator.during(PAUSE, || (0..BACKUPS).try_for_each(|number| backup(number).map(drop)))?,

@@ -158,7 +158,7 @@ fn secrets_are_masked(site: &Site) -> Result<()> {
     site.object("configmap", "login", "default")?;
 
     let (path, mut backup) = (site.fleet.dir().join("backup.tar.zst"), Vec::new());
-    site.fleet.drover(&["hub", "backup", &path.to_string_lossy()])?;
+    site.fleet.drover(&["hub", "backup", "--unencrypted", &path.to_string_lossy()])?;
     zstd::Decoder::new(std::fs::File::open(path)?)?.read_to_end(&mut backup)?;
     let backup = String::from_utf8_lossy(&backup).into_owned();
     ensure!(backup.contains("unset/pw"), "the backup's state was not read");

@@ -176,7 +176,7 @@ fn encrypted_secrets_arrive_and_the_hub_never_has_their_plaintext() -> Result<()
 
     failures_name_their_cause(&shop, &own, &changed)?;
     let backup = shop.site.fleet.dir().join("backup.tar.zst");
-    shop.site.fleet.drover(&["hub", "backup", &backup.to_string_lossy()])?;
+    shop.site.fleet.drover(&["hub", "backup", "--unencrypted", &backup.to_string_lossy()])?;
 
     shop.site.fleet.kill_hub();
     shop.site.fleet.kill_spoke("shop");

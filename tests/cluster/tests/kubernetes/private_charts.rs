@@ -219,7 +219,7 @@ fn additional_source_uses_only_permitted_credentials() -> Result<()> {
         let url = team.dir().display();
         format!(
             "{CLUSTER}apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {{name: team}}\nspec:\n  url: {url}\n  \
-             may: {{{permissions}}}\n"
+             may: {{namespaces: ['*'], {permissions}}}\n"
         )
     };
     fleet.repo.write("drover.yaml", &source("credentials: [others]"))?;

@@ -220,12 +220,12 @@ fn source_cannot_omit_its_account(site: &Site) -> Result<()> {
     let declare = |may: &str| {
         let head = "apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {name: team}";
         let url = team.dir().display();
-        site.write("sources/drover.yaml", &format!("{head}\nspec: {{url: {url}, poll: 1s, may: {{{may}}}}}\n"))?;
+        site.write("sources/drover.yaml", &format!("{head}\nspec: {{url: {url}, poll: 1s, may: {may}}}\n"))?;
         site.fleet.repo.commit("declare the team's source")
     };
-    declare("")?;
+    declare("{namespaces: [team]}")?;
     let before = site.wait_sync("team/app", "Applied")?;
-    declare("serviceAccount: deployer")?;
+    declare("{namespaces: [team], serviceAccount: deployer}")?;
     site.fleet.wait("the account is assigned", |status| {
         let app = fleet::bundle(status, site.name(), "team/app");
         app.is_some_and(|app| app["variant"] != before["variant"] && app["sync"] == "Applied")

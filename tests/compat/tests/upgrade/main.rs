@@ -376,7 +376,12 @@ impl Upgrade {
     /// An old replica refuses the backup while it is still fetching content.
     fn back_up(&self) -> Result<()> {
         let path = self.hub.fleet.dir().join("backup");
-        fleet::wait_for("a backup", || match self.hub.fleet.drover(&["hub", "backup", &path.to_string_lossy()]) {
+        let path = path.to_string_lossy();
+        // The CLI of an old release has no such flag.
+        let help = self.hub.fleet.drover(&["hub", "backup", "--help"])?;
+        let flag = help.contains("--unencrypted").then_some("--unencrypted");
+        let arguments: Vec<&str> = ["hub", "backup", &path].into_iter().chain(flag).collect();
+        fleet::wait_for("a backup", || match self.hub.fleet.drover(&arguments) {
             Err(error) if error.to_string().contains("this replica lacks") => Ok(false),
             result => result.map(|_| true),
         })

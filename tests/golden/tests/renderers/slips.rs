@@ -178,7 +178,7 @@ pub(crate) fn notes_kinds_that_match_nothing() -> Result<()> {
     sample.bundle("app", "report: [{name: a, target: {kind: secrets}, value: object.data.a}]")?;
     sample.check(&["note the target of field a matches no object"])?;
     sample.bundle("app", "")?;
-    let may = "may: {namespacedKinds: [widgets, gears.a.io, Deployment.apps]}";
+    let may = "may: {namespaces: [team], namespacedKinds: [widgets, gears.a.io, Deployment.apps]}";
     sample.declare("Source", "team", "", &format!("url: 'https://git.example.com/team.git', {may}"))?;
     sample.check(&["note \"widgets\" in namespacedKinds permits nothing"])
 }

@@ -105,7 +105,7 @@ async fn revocation_ends_everything_of_a_name_on_all_replicas_and_survives_resta
     ensure!(is_rejected(&session(&anonymous, &code).await, "was revoked"));
     Cli::new(&hub.fleet, "context").expect("operator create ann --file new.json", 0, "Created operator ann")?;
     Cli::new(&hub.fleet, "new").expect("whoami", 0, "viewer")?;
-    Cli::new(&hub.fleet, "old").expect("hub backup stolen.tar.zst", 4, "was revoked on")?;
+    Cli::new(&hub.fleet, "old").expect("hub backup --unencrypted stolen.tar.zst", 4, "was revoked on")?;
     let head = hub.fleet.repo.commit("a change")?;
     while !unaffected
         .message()

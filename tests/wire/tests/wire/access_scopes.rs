@@ -83,7 +83,8 @@ impl Fixture {
         team.write("drover.yaml", &format!("{APP}---\n{AT_ONCE}"))?;
         team.write("app/map.yaml", &config_map("app", "one"))?;
         let own = team.commit("first")?;
-        let source = "apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {name: team}\nspec: {url: URL}\n";
+        let source = "apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {name: team}\n\
+                      spec: {url: URL, may: {namespaces: ['*'], declare: [Bundle, RolloutPolicy]}}\n";
         hub.commit("team.drover.yaml", &source.replace("URL", &team.dir().to_string_lossy()))?;
         let head = hub.commit("roles.drover.yaml", &bindings(EUROPE))?;
         hub.fleet.join_all(&["paris", "tokyo"])?;

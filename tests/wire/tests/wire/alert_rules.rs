@@ -204,7 +204,7 @@ fn broken_canary_fires_alerts_and_fails_the_commit_in_gitea_and_in_wait() -> Res
         wait(&hub, name, "done", 2)?;
     }
     prometheus.wait_series(r#"drover_hub_clusters{state="healthy"} == 2"#)?;
-    hub.fleet.drover(&["hub", "backup", &hub.fleet.dir().join("backup").to_string_lossy()])?;
+    hub.fleet.drover(&["hub", "backup", "--unencrypted", &hub.fleet.dir().join("backup").to_string_lossy()])?;
     wait_for("a healthy fleet to have no alerts", || Ok(prometheus.query("ALERTS")?.is_empty()))?;
     hub.fleet.repo.write("notifications.drover.yaml", &notifications(&gitea))?;
     wait_status(&gitea, &push(&hub, &gitea)?, "success")?;

@@ -102,13 +102,14 @@ fn a_team_cannot_deploy_under_its_own_policy() -> Result<()> {
     team.write("drover.yaml", &(bundle("rollout: own") + &own))?;
     let first = release(&team, "value-one")?;
     let declare = |fleet: &Fleet, may: &str, approval: &str| {
-        let source = declaration("Source", "team", &format!("url: {}, may: {{{may}}}", team.dir().display()));
+        let source =
+            declaration("Source", "team", &format!("url: {}, may: {{namespaces: ['*'], {may}}}", team.dir().display()));
         let policy =
             declaration("RolloutPolicy", "regulated", &format!("waves: [{{name: all, {approval}}}, {{name: rest}}]"));
         fleet.repo.write("drover.yaml", &(declaration("Cluster", "a", "") + &source + &policy))?;
         fleet.repo.commit("Declare the team")
     };
-    declare(&fleet, "", "approval: required")?;
+    declare(&fleet, "declare: [Bundle, RolloutPolicy]", "approval: required")?;
     fleet.start_hub()?;
     fleet.join_all(&["a"])?;
     wait_rollout(&fleet, "team/web", &first, "awaiting_approval")?;

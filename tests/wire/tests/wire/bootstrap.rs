@@ -149,7 +149,7 @@ fn replicas_form_a_hub_and_replace_lost_disks() -> Result<()> {
     })?;
 
     // Every disk is lost, and the replicas wait for a backup.
-    fleet::wait_for_value("a backup", || Ok(all.cli(&["hub", "backup", "backup"])), Result::is_ok)??;
+    fleet::wait_for_value("a backup", || Ok(all.cli(&["hub", "backup", "--unencrypted", "backup"])), Result::is_ok)??;
     drop(hubs);
     let wait = |index| {
         fs::remove_dir_all(all.path(&format!("hub-{index}")))?;

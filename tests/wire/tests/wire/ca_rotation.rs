@@ -176,7 +176,7 @@ async fn admin_session(fleet: &Fleet) -> Result<String> {
 
 /// Replaces the hub with one that is restored from a new backup, at the same address.
 fn back_up_and_restore(fleet: &mut Fleet) -> Result<()> {
-    fleet.drover(&["hub", "backup", &fleet.dir().join("backup").to_string_lossy()])?;
+    fleet.drover(&["hub", "backup", "--unencrypted", &fleet.dir().join("backup").to_string_lossy()])?;
     let port = fs::read(fleet.hub_dir().join("port"))?;
     fleet.kill_hub();
     fs::remove_dir_all(fleet.hub_dir())?;

@@ -18,7 +18,8 @@ fn backup_is_encrypted_for_age_and_restores_with_a_key() -> Result<()> {
     let backup = "drover hub backup --age-recipient";
     let output = expect(&format!("{backup} $MY_KEY,$(age-keygen -y key) hub.age"), 0, "encrypted for 2 recipients")?;
     ensure!(!output.contains("warning"), "{output}");
-    expect("drover hub backup - > plain", 0, "warning: the backup is not encrypted")?;
+    expect("drover hub backup --unencrypted - > plain", 0, "not encrypted")?;
+    expect("drover hub backup refused", 1, "or pass --unencrypted")?;
     expect(&format!("{backup} $(tail -1 key) refused"), 1, "takes an age public key")?;
     expect(&format!("{backup} '' refused"), 1, "takes an age public key")?;
     expect(&format!("{backup} $MY_KEY,$(age-keygen -y quantum) refused"), 1, "cannot mix")?;

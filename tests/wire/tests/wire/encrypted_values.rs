@@ -273,10 +273,12 @@ fn a_source_decrypts_only_with_its_own_key() -> Result<()> {
     team.commit("a copy of the root's bundle")?;
     let declare = |extra: &str| {
         let head = "apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {name: team}\n";
-        fleet.repo.write("team.drover.yaml", &format!("{head}spec: {{url: {}{extra}}}\n", team.dir().display()))?;
+        let spec = format!("{{url: {}, may: {{namespaces: ['*']}}{extra}}}", team.dir().display());
+        fleet.repo.write("team.drover.yaml", &format!("{head}spec: {spec}\n"))?;
         fleet.repo.commit("the team's source")
     };
-    declare("")?;
+    // The root's own key counts as none.
+    declare(", decryptionKey: root")?;
     wait_for_defect(&fleet, "team", "login/login.env", "its source has no key; set decryptionKey")?;
     write_key(&fleet, "team", &team_key)?;
     declare(", decryptionKey: team")?;

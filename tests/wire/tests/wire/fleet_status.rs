@@ -180,7 +180,7 @@ fn fails_over_with_a_read_only_context_that_lists_one_replica() -> Result<()> {
 fn restore_never_changes_an_existing_context() -> Result<()> {
     let (hub, other) = (Hub::start()?, Fleet::new()?);
     let (fleet, address) = (&hub.fleet, hub.address()?);
-    assert_eq!(drover(fleet, "hub backup hub.backup")?.code, Some(0));
+    assert_eq!(drover(fleet, "hub backup --unencrypted hub.backup")?.code, Some(0));
     for (dir, context, advertise, message, is_kept) in [
         ("same", fleet.context(), address, "which belongs to this hub", true),
         ("moved", fleet.context(), "127.0.0.1:0", "lists none of the addresses", false),

@@ -53,7 +53,7 @@ fn only_replica_without_its_directory_can_still_be_backed_up() -> Result<()> {
     let mut runbook = Runbook::start_with(1)?;
     wait_for("the deletion", || Ok(fs::remove_dir_all(runbook.hub.dir(1)).is_ok()))?;
     runbook.until(STATUS, 1, "run `drover hub backup` now")?;
-    runbook.expect("drover hub backup rescued", 0, "Wrote").map(drop)
+    runbook.expect("drover hub backup --unencrypted rescued", 0, "Wrote").map(drop)
 }
 
 #[test]

@@ -278,7 +278,7 @@ fn team_updates_and_sees_only_its_own_source() -> Result<()> {
     team.write("app.yaml", &marked(&["web", "job"]))?;
     team.commit("first")?;
     let allowed = json!({"name": format!("{}/acme/*", registry.host()), "credentials": "registry", "plainHttp": true});
-    let source = json!({"url": team.dir(), "may": {"images": {"repositories": [allowed]}}});
+    let source = json!({"url": team.dir(), "may": {"namespaces": [], "images": {"repositories": [allowed]}}});
     let source = format!("apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {{name: team}}\nspec: {source}\n");
     fleet.repo.write("team.drover.yaml", &(source + &binding("team", "viewer", "Operator tom", "sources: [team]")))?;
     start(&mut fleet, &args)?;

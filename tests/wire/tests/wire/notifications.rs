@@ -204,7 +204,7 @@ fn tenant_uses_only_allowed_receivers_and_sees_only_its_own_events() -> Result<(
     let own = [notification("team", "events: [started, defects]"), notification("platform", "events: [defects]")];
     team.write("drover.yaml", &own.concat())?;
     let commit = team.commit("use both receivers")?;
-    let source = format!("url: '{}', may: {{receivers: [team]}}", team.dir().display());
+    let source = format!("url: '{}', may: {{namespaces: [], receivers: [team]}}", team.dir().display());
     let receivers = webhook("team", &allowed) + &webhook("platform", &platform) + &notification("platform", "");
     let declarations = [DECLARATIONS, &receivers, &document("Source", "team", &source)].concat();
     let files = [("drover.yaml", &*declarations), ("web/web.yaml", &config_map("web", "one"))];

@@ -105,7 +105,7 @@ fn all_have_reported(status: &Json) -> bool {
 fn restore_from_old_backup_changes_nothing_until_resumed() -> Result<()> {
     let mut fleet = fleet_of(CLUSTERS.len())?;
     let backup = fleet.dir().join("hub.tar.zst").display().to_string();
-    fleet.drover(&["hub", "backup", &backup, "--reason", "friday"])?;
+    fleet.drover(&["hub", "backup", "--unencrypted", &backup, "--reason", "friday"])?;
     fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     fleet.repo.git(&["rm", "-rq", "old"])?;
     fleet.repo.write("extra/extra.yaml", &config_map("extra", "one"))?;
@@ -161,7 +161,7 @@ fn restore_from_old_backup_changes_nothing_until_resumed() -> Result<()> {
 fn restore_from_current_backup_sends_nothing() -> Result<()> {
     let mut fleet = fleet_of(2)?;
     let backup = fleet.dir().join("hub.tar.zst").display().to_string();
-    fleet.drover(&["hub", "backup", &backup])?;
+    fleet.drover(&["hub", "backup", "--unencrypted", &backup])?;
     restore(&mut fleet, &backup)?;
     fleet.wait("all clusters have reported their assignments", all_have_reported)?;
     fleet.drover(&["hub", "resume"])?;
@@ -195,10 +195,10 @@ fn backup_requires_admin_and_is_audited() -> Result<()> {
         operator
     })?;
     let mut backup = Command::new(program("drover")?);
-    backup.args(["hub", "backup"]).arg(&file).env("DROVER_CONTEXT", &context);
+    backup.args(["hub", "backup", "--unencrypted"]).arg(&file).env("DROVER_CONTEXT", &context);
     let refused = process::output(backup)?;
     ensure!(!refused.status.success() && !file.exists(), "{refused:?}");
-    fleet.drover(&["hub", "backup", &file.display().to_string(), "--reason", "friday"])?;
+    fleet.drover(&["hub", "backup", "--unencrypted", &file.display().to_string(), "--reason", "friday"])?;
     let audit: Json = serde_json::from_str(&fleet.drover(&["get", "audit", "-o", "json"])?)?;
     let lines = audit["audit"].as_array().context("no audit")?;
     ensure!(lines.iter().any(|item| item["why"] == "friday" && item["who"] == "admin"), "{audit:#}");

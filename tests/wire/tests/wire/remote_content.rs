@@ -183,7 +183,7 @@ fn additional_source_needs_permission_for_credentials() -> Result<()> {
         json!({"render": {"helm": {"url": "https://example.com/a.tgz", "credentials": "registry"}}}),
     )?;
     for (granted, defect) in [("other", "may not use credentials registry"), ("registry", "not pinned")] {
-        let spec = json!({"url": team.dir(), "may": {"credentials": [granted]}});
+        let spec = json!({"url": team.dir(), "may": {"namespaces": ["*"], "credentials": [granted]}});
         fleet
             .repo
             .write("team.drover.yaml", &format!("{HEADER}\nkind: Source\nmetadata: {{name: team}}\nspec: {spec}"))?;

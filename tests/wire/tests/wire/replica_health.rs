@@ -71,7 +71,7 @@ fn a_hung_disk_a_wrong_clock_and_a_missing_backup_are_reported_and_strand_no_clu
     let fires = |alert: &str| prometheus.wait_series(&format!("ALERTS{{alertname='{alert}', alertstate='firing'}}"));
     fires("DroverHubBackupOld")?;
     await_output(&hub, "hub status", 0, "Last backup: none recorded")?;
-    hub.fleet.drover(&["hub", "backup", &hub.fleet.dir().join("backup").to_string_lossy()])?;
+    hub.fleet.drover(&["hub", "backup", "--unencrypted", &hub.fleet.dir().join("backup").to_string_lossy()])?;
     await_output(&hub, "hub status", 0, "Last backup: 2")?;
     // The replicas that are not scraped count as down.
     let alerts = "ALERTS{alertname=~'DroverHub(BackupOld|ClockSkew|ReplicaStalled)'}";

@@ -117,7 +117,7 @@ fn additional_source_with_verification_accepts_only_signed_heads() -> Result<()>
     let first = commit_signed(&team, &keys.key("ada"), "one")?;
     let declared = format!(
         "{CLUSTER}---\napiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {{name: team}}\n\
-         spec: {{url: {}, verify: required, keys: [\"{}\"]}}\n",
+         spec: {{url: {}, may: {{namespaces: ['*']}}, verify: required, keys: [\"{}\"]}}\n",
         team.dir().display(),
         keys.public("ada")?
     );

@@ -141,7 +141,7 @@ fn rekey_removes_only_its_own_keys_and_adds_none_to_other_files() -> Result<()> 
 }
 
 #[test]
-#[ignore = "needs sops"]
+#[ignore = "needs sops and Kustomize"]
 fn spoke_decrypts_only_for_the_sources_of_a_key() -> Result<()> {
     let (mut user, root, team) = (User::new()?, AgeKey::generate()?, AgeKey::generate()?);
     let (file, limit) = (user.fleet.dir().join("keys"), format!("--age-key-sources={}=team", team.recipient));
@@ -157,13 +157,21 @@ fn spoke_decrypts_only_for_the_sources_of_a_key() -> Result<()> {
     for (name, key) in [("own", &own), ("shared", &root.recipient), ("named", &team.recipient)] {
         let (declaration, manifest) = (format!("{name}/drover.yaml"), format!("{name}/a.yaml"));
         user.bundle(name, json!({"namespace": "root"}))?;
-        user.write(&manifest, &sops::encrypt_secrets(&secret(name), key)?)?;
-        copies.write(&declaration, &user.read(&declaration)?.replace("root", "team"))?;
+        user.write(
+            &manifest,
+            &sops::encrypt_secrets(&secret(name).replace("{name: ", "{namespace: root, name: "), key)?,
+        )?;
+        // The hub lets the team have these files decrypted, so only the spoke's limit is left.
+        copies.write(&declaration, &user.read(&declaration)?)?;
+        copies.write(&format!("{name}/kustomization.yaml"), "namespace: team\nresources: [a.yaml]\n")?;
         copies.write(&manifest, &user.read(&manifest)?)?;
     }
     copies.commit("Copy the files")?;
     let head = "apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {name: team}\n";
-    user.write("team.drover.yaml", &format!("{head}spec: {{url: {}}}\n", copies.dir().display()))?;
+    user.write(
+        "team.drover.yaml",
+        &format!("{head}spec: {{url: {}, may: {{namespaces: [root, team]}}}}\n", copies.dir().display()),
+    )?;
     user.fleet.repo.commit("Add Secrets")?;
     ["main/own", "main/shared", "team/named"].iter().try_for_each(|bundle| user.wait_applied("paris", bundle))?;
     ["team/own", "team/shared", "main/named"]
@@ -191,7 +199,7 @@ fn host_spoke_decrypts_only_for_the_sources_of_a_key() -> Result<()> {
 
 #[test]
 #[ignore = "needs sops"]
-fn lint_notes_files_that_their_rule_left_in_plain_text() -> Result<()> {
+fn lint_fails_on_files_that_their_rule_left_in_plain_text() -> Result<()> {
     let user = User::new()?;
     write_files(&user, "^password$")?;
     let rule = format!("encrypted_regex: ^(data|stringData)$\n  age: {}", user.key.recipient);
@@ -200,9 +208,34 @@ fn lint_notes_files_that_their_rule_left_in_plain_text() -> Result<()> {
     user.write("plain/a.yaml", &secret("plain"))?;
     user.write("db/a.env", "password=hunter2\n")?;
     user.write("web/a.yaml", "password: hunter2\npersistence: {data: {size: 1Gi}}\n")?;
-    let lint = user.shell("sops encrypt -i web/a.yaml && drover lint", 0)?;
-    for start in ["plain/a.yaml: note: a rule", "db/a.env: note: a rule", "web/a.yaml: note: its rule"] {
+    let lint = user.shell("sops encrypt -i web/a.yaml && drover lint", 1)?;
+    for start in ["plain/a.yaml: defect: a rule", "db/a.env: defect: a rule", "web/a.yaml: defect: its rule"] {
         ensure!(lint.contains(start), "{lint}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs sops and Kustomize"]
+fn lint_refuses_a_team_the_files_of_another_namespace() -> Result<()> {
+    let user = User::new()?;
+    let head = "apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {name: team}\n";
+    let root = Repo::new(user.fleet.dir().join("root"))?;
+    let spec = "{url: 'https://git.example.com/team.git', decryptionKey: team, may: {namespaces: [shop]}}";
+    root.write("drover.yaml", &format!("{head}spec: {spec}\n"))?;
+    user.shell(&format!("mv *.drover.yaml {}", root.dir().display()), 0)?;
+    user.bundle("app", json!({"namespace": "shop"}))?;
+    let lint = format!("drover lint --as team --root {}", root.dir().display());
+    for (namespace, code) in [("bank", 1), ("shop", 0)] {
+        let manifest = secret("login").replace("{name: ", &format!("{{namespace: {namespace}, name: "));
+        user.write("app/a.yaml", &sops::encrypt_secrets(&manifest, &user.key.recipient)?)?;
+        for kustomization in
+            ["namespace: shop\nresources: [a.yaml]\n", "secretGenerator: [{name: g, files: [a.yaml]}]\n"]
+        {
+            user.write("app/kustomization.yaml", kustomization)?;
+            let output = user.shell(&lint, code)?;
+            ensure!(output.contains("is encrypted for another namespace") == (code == 1), "{output}");
+        }
     }
     Ok(())
 }

@@ -258,7 +258,8 @@ fn source_over_the_limit_waits_without_writing_log_entries() -> Result<()> {
     let others: String = (1..hub_core::limits::SOURCES_MAX)
         .map(|number| {
             let name = format!("metadata: {{name: other-{number}}}\nspec: {{url: \"https://git.example.com/x\", ");
-            format!("---\napiVersion: drover.dev/v1alpha1\nkind: Source\n{name}credentials: none, poll: 1h}}\n")
+            let rest = "credentials: none, poll: 1h, may: {namespaces: []}";
+            format!("---\napiVersion: drover.dev/v1alpha1\nkind: Source\n{name}{rest}}}\n")
         })
         .collect();
     let fixture = Fixture::start_with("", &["--metrics", "127.0.0.1:0"])?;

@@ -120,6 +120,7 @@ pub fn parse_with_ignored(
     slips::close_misspelt_limits(&mut builder.catalog, &mut builder.defects);
     builder.defects.extend(super::freeze::notes(&builder.catalog));
     references::check(&mut builder.catalog, builder.last, source, &builder.invalid_policies, &mut builder.defects);
+    builder.catalog.invalid_policies = builder.invalid_policies.into_keys().collect();
     notifications::check_references(&mut builder.catalog, builder.last, &mut builder.defects);
     super::image_policies::check_permissions(&mut builder.catalog, &mut builder.defects);
     builder.catalog.variable_sets.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
@@ -309,6 +310,9 @@ impl<'a> CatalogBuilder<'a> {
             // A forbidden declaration does not keep its last valid version, except that a bundle is held.
             if kind == Kind::Bundle {
                 self.keep_last_valid(kind, name, first, Some(message));
+            } else if kind == Kind::RolloutPolicy && !self.catalog.uses_root_policies() {
+                // Its bundles are held, because the root's default may have fewer gates.
+                self.invalid_policies.insert(name.to_owned(), Defect::new(first.file, first.read.line, message));
             }
             return;
         }

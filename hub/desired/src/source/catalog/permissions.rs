@@ -8,9 +8,10 @@ use globset::{Glob, GlobMatcher};
 use proto_model::{Identity, kind_name};
 
 use super::document::Kind;
+use super::namespaces::{self, EncryptedFor};
 use super::source_spec::{Declarable, May};
 use super::spec::{BundleSpec, PrometheusSpec, RolloutPolicySpec, Watch};
-use super::{Declared, Defect, service_account};
+use super::{Catalog, Declared, Defect, service_account};
 use crate::source::kind_scope::{Scope, scope};
 
 /// Used when neither an object nor its bundle names a namespace.
@@ -35,9 +36,10 @@ impl May {
             Kind::HealthCheck => Declarable::HealthCheck,
         };
         (!self.declare.contains(&declarable)).then(|| {
+            let wanted: Vec<&Declarable> = self.declare.iter().chain([&declarable]).collect();
             format!(
-                "this source may not declare a {kind:?}: add it to may.declare of its Source, or move the document to \
-                 the root source"
+                "this source may not declare a {kind:?}; set `may: {{declare: {wanted:?}}}` in its Source, or move the \
+                 document to the root source"
             )
         })
     }
@@ -45,7 +47,10 @@ impl May {
     /// Checks a bundle's declaration.
     pub(crate) fn check(&self, item: &Declared<BundleSpec>) -> Vec<Defect> {
         let mut defects = Vec::new();
-        if let Some(namespace) = item.spec.namespace.as_deref().filter(|entry| !self.allows_namespace(entry)) {
+        if self.namespaces.is_none() && item.spec.ansible().is_none() {
+            let message = missing_namespaces(item.spec.namespace.as_deref().unwrap_or("NAME"));
+            defects.push(item.defect("spec.namespace", message));
+        } else if let Some(namespace) = item.spec.namespace.as_deref().filter(|entry| !self.allows_namespace(entry)) {
             defects.push(item.defect("spec.namespace", self.namespace_error(namespace)));
         }
         if item.spec.ansible().is_some() && !self.ansible {
@@ -148,8 +153,8 @@ impl May {
             // `metadata.namespace` proves nothing for a custom kind: it is dropped if the kind is cluster-scoped.
             None => self.namespaced_kinds.iter().any(|text| kind_name::names_with_group(text, kind)),
         };
-        if !is_namespaced {
-            return (!self.cluster_scoped).then(|| match scope(kind) {
+        if !is_namespaced && !self.cluster_scoped {
+            return Some(match scope(kind) {
                 Some(_) => format!(
                     "{identity}: this source may not deploy cluster-scoped objects; set may.clusterScoped in its \
                      Source"
@@ -160,21 +165,60 @@ impl May {
                 ),
             });
         }
-        let namespace = if identity.namespace.is_empty() { DEFAULT_NAMESPACE } else { &identity.namespace };
+        let is_namespace = kind.group.is_empty() && kind.kind == "Namespace";
+        let namespace = match scope(kind) {
+            _ if is_namespace && namespaces::is_reserved(&identity.name) => &identity.name,
+            Some(Scope::Cluster) => return None,
+            // A kind of unknown scope may be namespaced as well.
+            _ if !identity.namespace.is_empty() => &identity.namespace,
+            _ if is_namespaced => DEFAULT_NAMESPACE,
+            _ => return None,
+        };
         (!self.allows_namespace(namespace)).then(|| format!("{identity}: {}", self.namespace_error(namespace)))
     }
 
+    /// Why a spoke may not decrypt a file for the source; `None` if it may.
+    pub(crate) fn decryption_problem(&self, path: &str, owner: &EncryptedFor) -> Option<String> {
+        owner.problem(self.allowed_namespaces()).map(|cause| format!("{path} {cause}"))
+    }
+
+    pub(crate) fn allowed_namespaces(&self) -> &[String] {
+        self.namespaces.as_deref().unwrap_or_default()
+    }
+
     pub(crate) fn allows_namespace(&self, namespace: &str) -> bool {
-        // Validation of the Source rejects invalid globs. Here they match nothing.
-        let matches = |glob: &String| matcher(glob).is_some_and(|glob| glob.is_match(namespace));
-        self.namespaces.as_ref().is_none_or(|globs| globs.iter().any(matches))
+        namespaces::allows(self.allowed_namespaces(), namespace)
     }
 
     fn namespace_error(&self, namespace: &str) -> String {
-        let globs = self.namespaces.iter().flatten().map(String::as_str);
-        let globs: Vec<&str> = globs.collect();
-        format!("namespace {namespace} is not allowed for this source; may.namespaces allows: {}", globs.join(", "))
+        namespaces::refusal(self.allowed_namespaces(), namespace)
     }
+}
+
+fn missing_namespaces(example: &str) -> String {
+    format!("the Source has no may.namespaces; add `may: {{namespaces: [{example}]}}` to it in the root source")
+}
+
+/// Reports the Sources of the root whose bundles are held. They stay valid, because a missing Source has its bundles removed.
+pub(super) fn check_sources(root: &Catalog) -> Vec<Defect> {
+    let mut defects = Vec::new();
+    for (name, item) in &root.sources {
+        if item.spec.may.namespaces.is_none() {
+            let message = format!(
+                "Source {name} has no may.namespaces, so its Kubernetes bundles are held; add `may: {{namespaces: \
+                 [NAME]}}` with each namespace that it deploys to"
+            );
+            defects.push(item.defect("spec.may", message));
+        }
+        if item.spec.shares_key(root.sources.values().map(|other| &other.spec)) {
+            let message = format!(
+                "Source {name} shares its decryptionKey with a source that has other namespaces, so it gets no key; \
+                 give each its own"
+            );
+            defects.push(item.defect("spec.decryptionKey", message));
+        }
+    }
+    defects
 }
 
 pub(super) fn matcher(glob: &str) -> Option<GlobMatcher> {
@@ -206,9 +250,28 @@ mod tests {
         {
             assert_eq!(problem(&team(), "v1", "ConfigMap", namespace).is_none(), is_allowed, "{namespace}");
         }
-        assert_eq!(problem(&May::default(), "v1", "ConfigMap", "kube-system"), None);
+        assert!(problem(&May::default(), "v1", "ConfigMap", "team-a").is_some(), "nothing is allowed by default");
         let may = May { namespaces: Some(vec!["default".into()]), ..May::default() };
         assert_eq!(problem(&may, "v1", "ConfigMap", ""), None, "an object without a namespace is in `default`");
+    }
+
+    #[test]
+    fn only_its_exact_name_allows_a_reserved_namespace() {
+        let may = |entry: &str| May { namespaces: Some(vec![entry.into()]), cluster_scoped: true, ..May::default() };
+        for namespace in ["drover-system", "drover-hub", "drover", "kube-system", "kube-public"] {
+            let own = Identity { kind: GroupKind::of("v1", "Namespace"), namespace: "".into(), name: namespace.into() };
+            for pattern in ["*".to_owned(), format!("{namespace}*"), format!("{{{namespace},shop}}")] {
+                let found = problem(&may(&pattern), "v1", "Secret", namespace).unwrap();
+                assert!(found.contains(&format!("namespaces: [{pattern:?}, {namespace:?}]")), "{found}");
+                assert!(problem(&may(&pattern), "example.com/v1", "Widget", namespace).is_some(), "{pattern}");
+                assert!(may(&pattern).problem(&own).is_some(), "{pattern}");
+            }
+            assert_eq!(problem(&may(namespace), "v1", "Secret", namespace), None);
+            assert_eq!(may(namespace).problem(&own), None);
+        }
+        for namespace in ["drovers", "kube-prometheus", "default"] {
+            assert_eq!(problem(&may("*"), "v1", "Secret", namespace), None);
+        }
     }
 
     #[test]

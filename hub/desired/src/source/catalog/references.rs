@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cycles::find_cycles;
+use super::document::Kind;
 use super::parse::directory;
-use super::{Catalog, Declared, Defect, full_name};
+use super::{Catalog, DEFAULT_POLICY, Declared, Defect, full_name};
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::yaml::unknown;
 
@@ -51,6 +52,7 @@ pub(super) fn check(
         }));
     }
     defects.extend(unknown_permitted_policies(catalog));
+    defects.extend(super::permissions::check_sources(catalog));
     for (qualified_name, reason) in held {
         let dropped = match last.bundles.get(&qualified_name) {
             Some(good) => catalog.bundles.insert(qualified_name.clone(), good.clone()),
@@ -81,12 +83,18 @@ fn check_policy(
     let Some(name) = &item.spec.rollout else {
         return;
     };
-    if (catalog.policy_of(item).is_none() || invalid.contains_key(name)) && !catalog.uses_root_policies() {
+    // An additional source falls back on the root's default.
+    let exists = catalog.policy_of(item).is_some() || catalog.may.is_some() && name == DEFAULT_POLICY;
+    if (!exists || invalid.contains_key(name)) && !catalog.uses_root_policies() {
         let known: Vec<&str> = catalog.policies.values().map(|item| &*item.name).collect();
         let message = match invalid.get(name) {
             Some(Defect { file, line, message, .. }) => {
                 format!("{message} (in the bundle's rollout policy, `{name}`, at {file}:{line})")
             }
+            None if catalog.may.as_ref().is_some_and(|may| may.forbids(Kind::RolloutPolicy).is_some()) => format!(
+                "this source may use only the root source's default rollout policy; remove `rollout`, or set \
+                 `may: {{rollouts: [{DEFAULT_POLICY}, {name}]}}` in its Source"
+            ),
             None => unknown("rollout policy", name, &known),
         };
         defects.push(item.defect("spec.rollout", message));

@@ -42,8 +42,8 @@ pub struct SourceSpec {
     #[serde(default)]
     pub may: May,
     /// Name of a folder in the hub's credentials directory with the age keys that decrypt the source's Helm values and
-    /// generator inputs. Anyone who can write to the source can read every file that is encrypted for these keys, so do
-    /// not share them with other sources.
+    /// generator inputs. Anyone who can write to the source can read every file that is encrypted for these keys. The
+    /// source therefore gets no key if the root source uses the same folder, or a source with other `may.namespaces`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decryption_key: Option<String>,
 }
@@ -74,13 +74,14 @@ pub enum Verify {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct May {
-    /// Kinds that the source may declare.
+    /// Kinds that the source may declare. With `RolloutPolicy`, its bundles can avoid the root source's approvals.
     #[serde(default = "default_declare")]
     pub declare: BTreeSet<Declarable>,
     /// Clusters that the source's bundles may target; they never match others. Defaults to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clusters: Option<ClusterLimit>,
-    /// Glob patterns of the namespaces that the source may deploy to. Defaults to all.
+    /// Required. Names or glob patterns of the namespaces that the source may deploy to. No pattern matches `drover`,
+    /// `drover-*`, `kube-system`, `kube-public` or `kube-node-lease`; only the exact name does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespaces: Option<Vec<String>>,
     /// The service account that spokes impersonate for all of the source's bundles: `NAME` in each bundle's namespace,
@@ -117,7 +118,7 @@ pub struct May {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub secret_variables: BTreeSet<String>,
     /// Names of the root source's RolloutPolicies among which the source's bundles must choose. A bundle that names none
-    /// gets the first. The source can then declare no policy of its own.
+    /// gets the first. The source can then declare no policy of its own. Without it, bundles get the root's `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollouts: Option<Vec<String>>,
 }
@@ -163,6 +164,16 @@ impl Default for May {
     }
 }
 
+impl SourceSpec {
+    /// Whether one of `all` sources has the same `decryptionKey` and other namespaces. Helm values and generator inputs
+    /// name no namespace, so only the key tells whose they are.
+    pub fn shares_key<'a>(&self, mut all: impl Iterator<Item = &'a Self>) -> bool {
+        self.decryption_key.is_some()
+            && all
+                .any(|other| other.decryption_key == self.decryption_key && other.may.namespaces != self.may.namespaces)
+    }
+}
+
 impl May {
     /// Whether the source's bundles may target a cluster with these labels.
     #[must_use]
@@ -176,5 +187,5 @@ fn default_ref() -> String {
 }
 
 fn default_declare() -> BTreeSet<Declarable> {
-    [Declarable::Bundle, Declarable::RolloutPolicy].into()
+    [Declarable::Bundle].into()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hub_desired::desired::{Chart, Engine, Helm, RenderInput, Values, sops};
-use hub_desired::source::catalog::Defect;
+use hub_desired::source::catalog::{Defect, foreign_file};
 use hub_desired::source::encrypted::{self, Format};
 use hub_desired::source::tree::is_vendored;
 use hub_desired::source::yaml;
@@ -54,7 +54,12 @@ pub(super) fn find(input: &RenderInput, read: Read<'_>) -> Result<Vec<EncryptedI
         }
         let parsed = encrypted::read(&bytes);
         match parsed.map(|parsed| parsed.and_then(|(format, file)| file.check_supported().map(|()| (format, file)))) {
-            Some(Ok((format, file))) => found.push(EncryptedInput { path, file, role, format }),
+            Some(Ok((format, file))) => {
+                match input.source_namespaces.as_ref().and_then(|allowed| foreign_file(allowed, &file)) {
+                    Some(cause) => defects.push(at_file(&path, cause)),
+                    None => found.push(EncryptedInput { path, file, role, format }),
+                }
+            }
             Some(Err(error)) => defects.push(at_file(&path, format!("cannot be decrypted: {error}"))),
             None => defects.push(at_file(&path, NO_METADATA)),
         }
@@ -121,6 +126,12 @@ impl EncryptedInput {
             (Role::Content(_), Format::Ini) => plaintext.to_ini(),
         };
         text.into_bytes()
+    }
+
+    /// Only YAML and binary files can hold a value that is not UTF-8.
+    pub(super) fn can_write(&self, plaintext: &Plaintext) -> bool {
+        let is_yaml = matches!((self.role, self.format), (Role::Values, _) | (Role::Content(_), Format::Yaml));
+        is_yaml || self.is_binary() || !plaintext.secrets().iter().any(|value| matches!(value, Node::Bytes(_)))
     }
 
     /// An env file has no nesting, and would silently lose the values below a map or list.

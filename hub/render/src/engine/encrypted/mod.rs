@@ -30,7 +30,9 @@ use files::EncryptedInput;
 use placeholders::Style;
 
 const NO_KEY: &str = "is encrypted with SOPS, and its source has no key; set decryptionKey in the Source, or start \
-                      drover-hub with --decryption-key for the root source";
+                      drover-hub with --decryption-key for the root source; a key that another source has does not count";
+const NOT_TEXT: &str =
+    "has an encrypted value that is not UTF-8; convert the file, or encrypt it with `--input-type binary` for `files`";
 const SCHEMA_ERROR: &str = "specifications of the schema";
 
 pub(crate) fn render(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Result<Rendered, RenderError> {
@@ -111,9 +113,13 @@ impl Job<'_> {
         };
         let ring = keys.load(name).map_err(|cause| failed(self.first_path(), cause, true))?;
         let decrypt = |input: &EncryptedInput| {
-            input.file.decrypt(&ring).map_err(|error| {
+            let plaintext = input.file.decrypt(&ring).map_err(|error| {
                 failed(&input.path, error.to_string(), matches!(error, proto_sops::Error::NotARecipient { .. }))
-            })
+            })?;
+            if !input.can_write(&plaintext) {
+                return Err(hold_bundle(self.input, vec![at_file(&input.path, NOT_TEXT)]).into());
+            }
+            Ok(plaintext)
         };
         self.files.iter().map(decrypt).collect()
     }

@@ -87,7 +87,13 @@ fn bind_literals(kustomization: &Kustomization, early: &EarlyVariables<'_>) -> R
 fn bind_file(path: &str, is_env: bool, files: &Files, early: &EarlyVariables<'_>) -> Result<Option<Arc<[u8]>>, Defect> {
     // Missing files are left for Kustomize to report, and binary files have no variables.
     let Some(text) = files.get(path).filter(|bytes| early.may_be_in(bytes)) else { return Ok(None) };
-    let Ok(text) = std::str::from_utf8(text) else { return Ok(None) };
+    let Ok(text) = std::str::from_utf8(text) else {
+        let readable = String::from_utf8_lossy(text);
+        if text.contains(&0) || early.text(&readable).is_ok_and(|bound| bound == readable) {
+            return Ok(None);
+        }
+        return Err(at_file(path, "the file has variables, but is not valid UTF-8; convert it"));
+    };
     let bound = early.text(text).map_err(|reason| at_file(path, reason))?;
     if is_env && bound.lines().count() != text.lines().count() {
         let message =

@@ -133,7 +133,8 @@ fn value_from_another_source_is_used_only_if_a_peer_runs_it() -> Result<()> {
     };
     let finish = |shop: &Shop, commit: &str| shop.run(&format!("wait --commit {commit} --timeout 90s"));
     let first = release("1", AUTOMATIC)?;
-    let source = format!("url: '{}', ref: main, may: {{declare: [Bundle, RolloutPolicy]}}", team.dir().display());
+    let may = "{namespaces: ['*'], declare: [Bundle, RolloutPolicy]}";
+    let source = format!("url: '{}', ref: main, may: {may}", team.dir().display());
     shop.write("team.drover.yaml", &document("Source", "team", &source))?;
     shop = shop.start(AUTOMATIC)?;
     shop.reaches(&["s1"], "1 one in s1")?;

@@ -167,7 +167,7 @@ impl Shop {
 
     pub(super) fn back_up(&self) -> Result<String> {
         let file = self.fleet.dir().join("backup").to_string_lossy().into_owned();
-        self.fleet.drover(&["hub", "backup", &file])?;
+        self.fleet.drover(&["hub", "backup", "--unencrypted", &file])?;
         Ok(file)
     }
 

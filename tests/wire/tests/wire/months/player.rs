@@ -140,7 +140,7 @@ impl Player {
             }
             Action::BackUp => {
                 self.record(Event::BackedUp);
-                self.hub.fleet.drover(&["hub", "backup", &backup.to_string_lossy()])?;
+                self.hub.fleet.drover(&["hub", "backup", "--unencrypted", &backup.to_string_lossy()])?;
             }
             Action::Restore => {
                 self.look()?;

@@ -16,6 +16,7 @@ const EXTENSIONS: &str = "basicConstraints=critical,CA:TRUE,pathlen:0\\nkeyUsage
 fn start() -> Result<Runbook> {
     let mut runbook = Runbook::start()?;
     runbook.follow(&[ROOT])?;
+    runbook.set("hub.tar.zst.age --age-recipient age1…", "hub.tar.zst --unencrypted");
     Ok(runbook)
 }
 

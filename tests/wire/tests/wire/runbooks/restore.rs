@@ -161,7 +161,7 @@ fn restore_a_backup() -> Result<()> {
     check_only_expected_moves(&mut runbook)?;
     [2, 3].into_iter().try_for_each(|number| add_replica(&mut runbook, number))?;
     runbook.wait_for_voters(3)?;
-    runbook.follow(&["drover hub backup new.tar.zst"]).map(drop)
+    runbook.follow(&["drover hub backup --unencrypted new.tar.zst"]).map(drop)
 }
 
 #[test]
