@@ -40,7 +40,9 @@ pub const LEVEL_10: Baseline = Baseline { commit: "6e50d282", fixtures: "level-1
 
 pub const LEVEL_11: Baseline = Baseline { commit: "8944408a", fixtures: "level-11", ..LEVEL_8 };
 
-pub const ALL: [Baseline; 5] = [C34722B, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11];
+pub const LEVEL_12: Baseline = Baseline { commit: "444127f0", fixtures: "level-12", ..LEVEL_8 };
+
+pub const ALL: [Baseline; 6] = [C34722B, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12];
 
 /// The folder with the baseline's `drover`, `drover-hub` and `drover-spoke`.
 ///
