@@ -47,6 +47,7 @@ pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
 pub use revert_comparison::{RevertComparison, without_generated_hash};
 use roaring::RoaringBitmap;
 pub use rollout_gate::check_rollback;
+pub use succession::check_approval;
 pub use wave_index::{FleetWaves, TakeChoice, wave_groups};
 pub use wave_progress::WaveProgress;
 pub(crate) use withdrawn::has_moved_objects;

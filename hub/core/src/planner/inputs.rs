@@ -18,7 +18,7 @@ use crate::state::{ClusterId, Fleet};
 pub struct PlannerInputs {
     #[serde(rename = "heard")]
     pub connectivity: Connectivity,
-    /// Clusters that are not listed may be updated at any time.
+    /// A wave with `windows: cluster` never updates a cluster that is not listed.
     maintenance: Arc<Maintenance>,
     minute: Option<u64>,
     /// Fleet time.
@@ -153,9 +153,19 @@ impl PlannerInputs {
             Some(Windows::Own(windows)) => self.gate(windows),
             Some(Windows::Cluster) => {
                 let mut all = self.maintenance.iter().zip(&self.gates().each);
-                all.find(|((_, clusters), _)| clusters.contains(cluster)).map_or(Gate::Open, |(_, gate)| *gate)
+                all.find(|((_, clusters), _)| clusters.contains(cluster)).map_or(Gate::Closed(None), |(_, gate)| *gate)
             }
         }
+    }
+
+    /// Those of `clusters` that declare no maintenance window, although their wave asks for one.
+    #[must_use]
+    pub fn without_window(&self, wave: Option<&Wave>, clusters: &RoaringBitmap) -> RoaringBitmap {
+        if wave.is_none_or(|wave| wave.windows != Some(Windows::Cluster)) {
+            return RoaringBitmap::new();
+        }
+        let Windowed { open, closed } = &self.gates().clusters;
+        clusters - open - closed
     }
 
     /// Clusters that their wave may not update now.
@@ -172,9 +182,9 @@ impl PlannerInputs {
             match windows {
                 Windows::Own(windows) => found.add(self.gate(windows), members),
                 Windows::Cluster => {
-                    let Windowed { open, closed: window_closed } = &self.gates().clusters;
+                    let open = &self.gates().clusters.open;
                     found.open |= open & members;
-                    found.closed |= window_closed & members;
+                    found.closed |= members - open;
                 }
             }
         }

@@ -25,6 +25,7 @@ use super::holds::own_holds;
 use super::inputs::PlannerInputs;
 use super::{RevertComparison, fallback};
 use crate::limits;
+use crate::state::command::RolloutAction;
 use crate::state::rollout::{Rollout, State, Step};
 use crate::state::{Bundle, ClusterId, Column, Fleet, PairId};
 
@@ -108,6 +109,37 @@ pub(super) fn reverted(fleet: &Fleet, plan: &BundlePlan<'_>) -> RoaringBitmap {
         reverted |= &members.outdated & &members.off_goal & (arriving | &members.deployed);
     }
     reverted - &turns.ahead.0 - &bundle.goals.other_stages().0
+}
+
+/// Refuses an approval that would deploy a change which the head has taken back. The error is meant for the operator.
+pub fn check_approval(fleet: &Fleet, facts: &dyn Facts, name: &str, action: &RolloutAction) -> Result<(), String> {
+    // The log words the refusal of an action that fails for another reason.
+    let Some(after) = fleet.after_action(name, action) else { return Ok(()) };
+    let Some(bundle) = after.bundles().get(name) else { return Ok(()) };
+    let Some(rollout) = replaceable_rollout(bundle) else { return Ok(()) };
+    let before = fleet.bundles().get(name).and_then(|bundle| bundle.rollout.as_deref());
+    if before.is_some_and(|before| before.goal == rollout.goal && before.ignores_revert()) {
+        return Ok(());
+    }
+    let mut finder = RevertFinder::default();
+    let is_reverted = |cluster: ClusterId| {
+        bundle.assigned().contains_key(&cluster)
+            && !bundle.has_goal(cluster)
+            && (after.is_goal_reverted(bundle) || finder.is_taken_back(&after, facts, bundle, bundle.goal(), cluster))
+    };
+    let outdated: RoaringBitmap = bundle.goal().changed_keys(bundle.goals.latest_goal()).collect();
+    if !(outdated - &rollout.turns.ahead.0 - &bundle.goals.other_stages().0).into_iter().any(is_reverted) {
+        return Ok(());
+    }
+    let commit = &rollout.commit;
+    let next_step = match bundle.goals.promoted_from() {
+        Some(_) => format!(
+            "approve a newer commit of `drover get stages`, or deploy this one anyway with `drover rollout hotfix {name} \
+             --commit {commit:.12} --reason TEXT`"
+        ),
+        None => format!("approve the newer commit once it has started; `drover rollout describe {name}` shows it"),
+    };
+    Err(format!("Git has reverted a change of commit {commit:.8}, so it is not approved for {name}; {next_step}"))
 }
 
 /// Call it after the rollout has been evaluated.

@@ -90,7 +90,7 @@ fn empty_wave(name: &str, wave: &Wave, has_later_clusters: bool) -> String {
     format!("{name} is empty{effect}: {cause}")
 }
 
-/// Notes the clusters of a bundle that `windows: cluster` does not restrict, because they have no `maintenance`.
+/// Notes the clusters of a bundle that `windows: cluster` never lets the hub update, because they have no `maintenance`.
 /// `catalog` declares the bundle, and `root` the clusters, which are given by name and labels.
 #[must_use]
 pub fn missing_windows<'a>(
@@ -111,8 +111,8 @@ pub fn missing_windows<'a>(
     }
     let note = |(wave, names): (u32, Vec<&str>)| {
         let message = format!(
-            "bundle {}: {} has `windows: cluster`, but these clusters have no maintenance window and are updated at any \
-             time: {}; add `maintenance` to their Cluster declarations",
+            "bundle {}: {} has `windows: cluster`, but these clusters have no maintenance window and are never \
+             updated: {}; add `maintenance` to their Cluster declarations",
             bundle.name,
             wave_label(&policy.spec, &WaveGroup { wave, group: String::new() }),
             listed(&names)

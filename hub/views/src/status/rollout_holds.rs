@@ -14,6 +14,7 @@ use hub_core::planner::waits::{self, QueueWait};
 use hub_core::planner::{self, PendingTransfers, PlannerInputs, WaveProgress, pending_transfers};
 use hub_core::state::rollout::{Attribution, Rollout, State};
 use hub_core::state::{Bundle, Fleet, stored_text};
+use hub_desired::source::catalog::spec::Wave;
 use hub_desired::source::window::Gate;
 use hub_desired::waves::{GroupMembers, WaveGroup, title, wave_label};
 use proto_model::time;
@@ -212,11 +213,7 @@ impl<'a> RolloutHolds<'a> {
                 Message::new("the spoke is not connected").detail("the cluster is updated when it reconnects"),
             ),
             Reason::Wave => self.wave_hold(replica, target, rollout, own?, own_hold),
-            Reason::Window => {
-                let gate = self.inputs.gate_of(policy.waves.get(own?.wave as usize), number);
-                let until_unix_millis = if let Gate::Closed(opens) = gate { opens } else { None };
-                Hold { until_unix_millis, ..hold(HoldKind::Window, None, self.window_message(gate)) }
-            }
+            Reason::Window => self.window_hold(policy.waves.get(own?.wave as usize), number),
             Reason::Images => hold(HoldKind::Images, None, "checking that the nodes have the release's images"),
             _ => return None,
         };
@@ -266,7 +263,7 @@ impl<'a> RolloutHolds<'a> {
         Some(hold(
             HoldKind::Wave,
             None,
-            Message::new(note).detail("the rollout waits for a recovery, or fails at its deadline"),
+            Message::new(note).detail("the rollout goes no further until it works there again"),
         ))
     }
 
@@ -567,6 +564,17 @@ impl<'a> RolloutHolds<'a> {
         missing
     }
 
+    fn window_hold(&self, wave: Option<&Wave>, cluster: u32) -> Hold {
+        if !self.inputs.without_window(wave, &[cluster].into()).is_empty() {
+            let message = Message::new("its wave has `windows: cluster`, but the cluster has no maintenance window")
+                .detail("add `maintenance` to its Cluster declaration");
+            return hold(HoldKind::Window, None, message);
+        }
+        let gate = self.inputs.gate_of(wave, cluster);
+        let until_unix_millis = if let Gate::Closed(opens) = gate { opens } else { None };
+        Hold { until_unix_millis, ..hold(HoldKind::Window, None, self.window_message(gate)) }
+    }
+
     fn window_message(&self, gate: Gate) -> Message {
         match (gate, self.inputs.minute()) {
             (_, None) => {
@@ -671,8 +679,8 @@ pub(super) fn slot_message(slots: u64) -> String {
 
 fn reverted_hold(name: &str, bundle: &Bundle, rollout: &Rollout) -> Hold {
     // A force-push may have dropped the commit from a stage's candidates.
-    let anyway = if bundle.can_approve_by_commit(&rollout.commit) {
-        format!("to deploy it anyway, run `drover rollout approve {name} --commit {:.12}`", rollout.commit)
+    let anyway = if bundle.goals.promoted_from().is_some() && bundle.can_approve_by_commit(&rollout.commit) {
+        format!("to deploy it anyway, run `drover rollout hotfix {name} --commit {:.12}`", rollout.commit)
     } else {
         format!("see `drover rollout describe {name}`")
     };

@@ -312,9 +312,14 @@ pub(super) fn describe_window_wait(inputs: &PlannerInputs, bundle: &Bundle, roll
     }
     let pending: RoaringBitmap = WaveProgress::of(bundle, rollout).unassigned().collect();
     let count = pending.len();
+    let undeclared = inputs.without_window(rollout.policy.waves.get(group.wave as usize), &pending).len();
     let closed = inputs.window_closed(&rollout.policy, &GroupMembers::from([(group.clone(), pending)]));
+    let cause = match undeclared {
+        0 => String::new(),
+        _ => format!("; add `maintenance` to the {} that Git gives none", count_clusters(undeclared)),
+    };
     (count > 0 && closed.len() == count)
-        .then(|| format!("is waiting for a maintenance window in {}", count_clusters(count)))
+        .then(|| format!("is waiting for a maintenance window in {}{cause}", count_clusters(count)))
 }
 
 /// A cluster whose turn has come in a wave that updates nobody.

@@ -75,8 +75,8 @@ fn check_moves(
         let closed = match wave.and_then(|wave| wave.windows.as_ref()) {
             Some(Windows::Own(windows)) if !is_open(windows) => members & &given,
             Some(Windows::Cluster) => {
-                let closed = maintenance.iter().filter(|(windows, _)| !is_open(windows)).map(|(_, clusters)| clusters);
-                closed.fold(RoaringBitmap::new(), |all, clusters| all | clusters) & members & &given
+                let open = maintenance.iter().filter(|(windows, _)| is_open(windows));
+                open.fold(members & &given, |closed, (_, clusters)| closed - clusters)
             }
             _ => continue,
         };

@@ -19,13 +19,14 @@ use super::World;
 use crate::bug::Bug;
 use crate::repo;
 
-/// The windows that a team's catalog declares. Without one, odd-numbered clusters have a window every second minute.
+/// The windows that a team's catalog declares. Without one, odd-numbered clusters have a window every second minute, and the
+/// others every minute.
 pub(crate) fn maintenance(fleet: &Fleet, catalog: Option<&Catalog>) -> Maintenance {
     if let Some(catalog) = catalog {
         return hub_core::planner::maintenance(fleet, [catalog]);
     }
-    let clusters = fleet.clusters().values().map(|known| known.number).filter(|number| number % 2 == 1);
-    vec![(vec![repo::window("*/2 * * * *")], clusters.collect())]
+    let (odd, even) = fleet.clusters().values().map(|known| known.number).partition(|number| number % 2 == 1);
+    vec![(vec![repo::window("*/2 * * * *")], odd), (vec![repo::window("* * * * *")], even)]
 }
 
 impl World {

@@ -140,7 +140,9 @@ impl Commands {
             Command::SteerRollout(args) => {
                 (super::rollout_actions::action(fleet, &self.status, &request_id, args)?, String::new())
             }
-            Command::PromoteCommit(args) => (super::promotion::action(fleet, &request_id, args)?, String::new()),
+            Command::PromoteCommit(args) => {
+                (super::promotion::action(fleet, &self.status, &request_id, args)?, String::new())
+            }
             Command::ApproveRewind(args) => {
                 (OperatorAction::ApproveRewind { source: args.source, commit: args.head }, String::new())
             }

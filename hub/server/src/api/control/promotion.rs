@@ -1,5 +1,6 @@
 //! Converts a `PromoteCommit` request to an operator action.
 
+use hub_core::planner;
 use hub_core::state::command::{OperatorAction, RolloutAction};
 use hub_core::state::{Bundle, Fleet};
 use hub_desired::feature::Feature;
@@ -7,8 +8,14 @@ use proto_wire::control::PromoteCommit;
 use tonic::Status;
 
 use crate::api::invalid::invalid_field;
+use crate::status::StatusStore;
 
-pub(super) fn action(fleet: &Fleet, request_id: &str, request: PromoteCommit) -> Result<OperatorAction, Status> {
+pub(super) fn action(
+    fleet: &Fleet,
+    status: &StatusStore,
+    request_id: &str,
+    request: PromoteCommit,
+) -> Result<OperatorAction, Status> {
     let PromoteCommit { bundle, commit, hotfix, wave, wave_name, goal: shown } = request;
     fleet.require(Feature::Promotion).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
     if !(7..=64).contains(&commit.len()) || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
@@ -34,6 +41,9 @@ pub(super) fn action(fleet: &Fleet, request_id: &str, request: PromoteCommit) ->
         return Err(Status::failed_precondition(format!(
             "the rollout of {bundle} changed after it was shown; review it again with `drover get stages {bundle}`"
         )));
+    }
+    if !hotfix && !fleet.requests().contains_key(request_id) {
+        planner::check_approval(fleet, status, &bundle, &action).map_err(Status::failed_precondition)?;
     }
     Ok(OperatorAction::Rollout { bundle, goal, action })
 }

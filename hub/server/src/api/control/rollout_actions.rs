@@ -49,7 +49,11 @@ pub(super) fn action(
             }
             RolloutAction::Resume
         }
-        Wanted::Approve => RolloutAction::Approve { wave },
+        Wanted::Approve => {
+            let approval = RolloutAction::Approve { wave };
+            planner::check_approval(fleet, status, &bundle, &approval).map_err(Status::failed_precondition)?;
+            approval
+        }
         Wanted::Retry => RolloutAction::Retry { cluster: cluster_named().ok() },
         Wanted::Skip => RolloutAction::Skip { cluster: cluster_named()? },
         Wanted::Abort => RolloutAction::Abort,
@@ -125,7 +129,7 @@ fn check_unpin(fleet: &Fleet, status: &StatusStore, name: &str, bundle: &Bundle)
     }
 }
 
-/// Text to append to the result of an approval of a reverted commit. `fleet` is the state before the action.
+/// The warning to append to the result of an action. `fleet` is the state before the action.
 pub(super) fn warning(fleet: &Fleet, action: &OperatorAction) -> Option<String> {
     let OperatorAction::Rollout { bundle, action, .. } = action else { return None };
     Some(format!("; {}", hub_views::status::action_warning(fleet, bundle, action)?))

@@ -516,3 +516,19 @@ fn upgrade_records_dependencies_without_a_rollout() {
     assert_eq!(after.declaration.depends_on(), [DB]);
     assert_eq!((&after.rollout, after.past.rollouts()), (&before.rollout, before.past.rollouts()));
 }
+
+#[test]
+fn release_that_fails_in_a_passed_wave_goes_no_further_whatever_excuses_it() {
+    let dependency_fails: fn(&mut Hub) -> &mut Hub = |hub| hub.fails(DB).fails(WEB);
+    // A spoke reports no failure while a dependency is down.
+    let spoke_excuses: fn(&mut Hub) -> &mut Hub = |hub| hub.fails(DB).says(WEB, Verdict::Pending);
+    let dependency_is_updated: fn(&mut Hub) -> &mut Hub =
+        |hub| hub.waves(TEN_MINUTES, APPROVAL, ROLLBACK).commit_db(4, "db2").says(DB, Verdict::Pending).fails(WEB);
+    for trouble in [dependency_fails, spoke_excuses, dependency_is_updated] {
+        let mut hub = linked();
+        hub.waves(TEN_MINUTES, APPROVAL, ROLLBACK).commit(3, "two").works(WEB).advance(10);
+        trouble(&mut hub).act(RolloutAction::Approve { wave: 1 }).advance(1);
+        assert!(hub.assigns(AT_CANARY));
+        assert!(hub.works(DB).works(WEB).advance(1).assigns(["two"; 3]));
+    }
+}

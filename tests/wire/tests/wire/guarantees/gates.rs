@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::shop::{AUTOMATIC, CLUSTERS, MANUAL, STORES, Shop, document, stages};
+use super::shop::{AUTOMATIC, CLUSTERS, MANUAL, STORES, Shop, document, single, stages};
 
 /// Each store is changed in turn, so one of the changes leaves out the cluster that `take` would choose from both.
 #[test]
@@ -98,4 +98,20 @@ fn canary_that_is_labelled_during_the_approval_goes_first() -> Result<()> {
     shop.keeps(&["s1"], "1")?;
     shop.run("rollout expedite web-prod --reason tested")?;
     shop.reaches(&STORES, "2")
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn cluster_without_the_window_that_its_wave_asks_for_waits() -> Result<()> {
+    let shop = Shop::new(&single(""))?.start("waves: [{name: all, windows: cluster}]")?;
+    let always = "maintenance: [{schedule: '* * * * *', duration: 1h}]";
+    shop.edit(CLUSTERS, "variables: {id: dev}", &format!("variables: {{id: dev}}, {always}"))?;
+    shop.release("2")?;
+    shop.reaches(&["dev"], "2")?;
+    shop.keeps(&STORES, "1")?;
+    shop.await_output("explain s1 web", "the cluster has no maintenance window")?;
+    shop.edit(CLUSTERS, "variables: {id: s1}", &format!("variables: {{id: s1}}, {always}"))?;
+    shop.push()?;
+    shop.reaches(&["s1"], "2")?;
+    shop.keeps(&["s2"], "1")
 }

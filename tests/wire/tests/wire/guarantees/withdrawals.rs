@@ -23,18 +23,40 @@ fn approval_does_not_ship_a_force_pushed_commit() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
-fn approving_a_reverted_commit_warns() -> Result<()> {
+fn reverted_commit_is_approved_only_as_a_hotfix() -> Result<()> {
     let shop = Shop::pipeline(MANUAL)?;
-    shop.release("2")?;
+    let reverted = shop.release("2")?;
     shop.await_approval("web-prod")?;
     // The rollout lasts only until the revert has passed the earlier stage.
     shop.run("suspend dev --for 1h --reason repairs")?;
     shop.release("1")?;
     shop.await_output("rollout list", "revert")?;
     shop.keeps(&STORES, "1")?;
-    let answer = shop.output("rollout approve web-prod")?;
-    ensure!(answer.contains("approved") && answer.contains("revert"), "no warning: {answer}");
-    Ok(())
+    for approval in ["rollout approve web-prod".to_owned(), format!("rollout approve web-prod --commit {reverted}")] {
+        let refusal = shop.run(&approval).err().map(|error| error.to_string()).unwrap_or_default();
+        ensure!(refusal.contains("Git has reverted a change") && refusal.contains("rollout hotfix"), "{refusal}");
+    }
+    shop.keeps(&STORES, "1")?;
+    shop.run(&format!("rollout hotfix web-prod --commit {reverted} --reason needed"))?;
+    shop.approve("web-prod")?;
+    shop.reaches(&STORES, "2")
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn commit_that_was_reverted_among_other_changes_is_not_started_by_an_approval() -> Result<()> {
+    let shop = Shop::pipeline(MANUAL)?;
+    shop.write("web/more.yaml", &config_map("more", "1"))?;
+    shop.push()?;
+    shop.await_approval("web-prod")?;
+    let reverted = shop.release("2")?;
+    shop.await_output("rollout describe web-prod", "is eligible too")?;
+    shop.run("suspend dev --for 1h --reason repairs")?;
+    shop.write("web/more.yaml", &config_map("more", "2"))?;
+    shop.release("1")?;
+    let answer = shop.output(&format!("rollout approve web-prod --commit {reverted}"))?;
+    ensure!(answer.contains("Git has reverted a change"), "{answer}");
+    shop.keeps(&STORES, "1")
 }
 
 #[test]

@@ -17,7 +17,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::state::rollout::Rollout;
-use crate::state::{ClusterId, Column};
+use crate::state::{ClusterId, Column, Effect};
 
 /// The time before an outage is noticed, which is no proof. It decides what is stored, so it cannot change within a level.
 pub(in crate::state::delivery) const UNNOTICED_OUTAGE_MILLIS: u64 = 20_000;
@@ -67,11 +67,13 @@ impl Soaks {
 }
 
 impl Rollout {
-    /// The clusters of finished waves in which the release has stopped working, and whose deadline is still running.
+    /// The clusters of finished waves in which the release has stopped working, and has not failed yet. Another bundle's
+    /// trouble can stop their deadline, but does not show that the release is good.
     #[must_use]
     pub fn relapsed(&self) -> RoaringBitmap {
         let failing = self.soaks.failing_since.keys().copied().filter(|cluster| self.unhealthy.contains_key(cluster));
-        (failing.collect::<RoaringBitmap>() & &self.passed.0) - &self.blocked.0 - &self.failed.0 - &self.skipped.0
+        let excused = self.application.clusters_where(Effect::is_excuse) & &self.moved.0;
+        ((excused | failing.collect::<RoaringBitmap>()) & &self.passed.0) - &self.failed.0 - &self.skipped.0
     }
 
     /// Whether the release has failed in a cluster, and has not been stable there since.
