@@ -5,7 +5,7 @@
 //! which lists its input files. Each *combination* of target, overrides and early variables that some cluster uses is
 //! one rendering, identified by a digest and listed in a [`RenderPlan`]. [`goals`] then assigns the renderings to clusters.
 //!
-//! Imports run one way: `render_plan`, `goals` → `goal_cache` → `renderings` → `combination`, `source_recipes` → `builder` →
+//! Imports run one way: `render_plan`, `goals` → `shared_configs` → `goal_cache` → `renderings` → `combination`, `source_recipes` → `builder` →
 //! `ansible`, `manifests`, `patch`, `kustomization`, `chart` → `recipe`, `collector` → `input`, `meta`, `variables`, `paths`.
 //!
 //! **Invariant:** the input files of a rendering are known before any program runs, and results whose inputs did not
@@ -23,6 +23,7 @@ mod chosen_paths;
 mod cluster_changes;
 mod collector;
 mod combination;
+mod configs;
 pub mod early_binding;
 mod exclusions;
 mod facts;
@@ -60,6 +61,7 @@ mod render_plan;
 mod renderings;
 mod resolver;
 mod settings;
+mod shared_configs;
 mod site_dependencies;
 pub mod sops;
 mod source_recipes;

@@ -88,7 +88,7 @@ features! {
     Revisions { level: 9, text: "rollbacks that restore variables, and the commit of each cluster" }
     Relapses { level: 9, text: "`crashGrace`, and deadlines that flapping does not restart", fields: ["RolloutPolicy.crashGrace"] }
     PodOptions {
-        level: 9, rules: 5, text: "`restartOnChange: all`, `replaceStuckPods`",
+        level: 9, rules: 5, text: "Pods that read a plain ConfigMap or Secret of their bundle; `replaceStuckPods`",
         fields: ["Bundle.restartOnChange=all", "Bundle.replaceStuckPods"]
     }
     AppliedVersions { level: 9, text: "chart versions, and the versions of clusters that have not applied their assignment" }
@@ -193,6 +193,9 @@ features! {
     IntermediateCas { level: 12, text: "an intermediate CA" }
     KeptFields { level: 12, rules: proto_model::crd::KEPT_FIELDS_RULES, text: "rollbacks that leave the fields of a CRD" }
     ManyTeams { level: 12, text: "more than 100 sources, 64 receivers or 1,000 role bindings" }
+    SharedConfigs {
+        level: 12, rules: proto_model::shared_config::APPLY_RULES, text: "Pods that read a ConfigMap or Secret of a dependency"
+    }
 }
 
 impl Feature {

@@ -460,7 +460,8 @@ impl Writer<'_> {
             "namespace": settings.tool_namespace.filter(|_| is_shared && settings.namespace.is_none()),
             "onRemoval": settings.orphans.then_some("orphan"),
             "postHooks": settings.runs_post_hooks_after_apply.then_some("afterApply"),
-            "restartOnChange": (is_shared && settings.keeps_pods).then_some(false),
+            // The digest that restarts Pods would also restart them at the takeover.
+            "restartOnChange": is_shared.then_some(false),
             "rollout": policies::of(&bundle.units).map(|(name, _)| name),
             "serviceAccount": settings.service_account,
             "takeOverHelmRelease": settings.helm_release,

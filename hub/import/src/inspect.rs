@@ -290,7 +290,6 @@ pub(crate) fn strip(context: &Context<'_>, unit: &mut Unit, objects: &[Object], 
             if is_plain { repository.documents(file).iter().map(Object::of).collect() } else { Vec::new() };
         if repository.is_encrypted(file) {
             has_encrypted |= keep_encrypted(context, unit, file);
-            unit.settings.keeps_pods |= has_encrypted;
         } else if !written.is_empty() && written.iter().all(is_own) {
             exclude(unit, file);
         } else {

@@ -148,7 +148,6 @@ fn can_share(first: &Unit, second: &Unit, options: &Options) -> bool {
             never_prunes: false,
             orphans: false,
             only_reports_drift: false,
-            keeps_pods: false,
             tool_namespace: None,
             ..settings.clone()
         },
@@ -187,7 +186,6 @@ pub(crate) fn settings(units: &[&Unit]) -> Settings {
         all.never_prunes |= settings.never_prunes;
         all.orphans |= settings.orphans;
         all.only_reports_drift |= settings.only_reports_drift;
-        all.keeps_pods |= settings.keeps_pods;
         all.tool_namespace = all.tool_namespace.or(settings.tool_namespace);
     }
     all

@@ -212,8 +212,6 @@ pub(crate) struct Settings {
     pub(crate) orphans: bool,
     pub(crate) only_reports_drift: bool,
     pub(crate) has_flux_syntax: bool,
-    /// It has a ConfigMap or Secret whose changes Drover would restart Pods for, and the old tool does not.
-    pub(crate) keeps_pods: bool,
     /// The old tool's namespace, if it has objects there. It is missing in a new cluster, or once the tool is uninstalled.
     pub(crate) tool_namespace: Option<&'static str>,
 }

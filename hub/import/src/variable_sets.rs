@@ -28,7 +28,6 @@ pub(crate) fn prepare(context: &Context<'_>) {
     for unit in units.iter_mut() {
         for (name, supply) in unit.supplied.clone() {
             unit.unknown_variables.push(name.clone());
-            unit.settings.keeps_pods = true;
             let all = &lists[&(unit.variant.clone(), name.clone())];
             let readers = |origin: &&String| all.iter().filter(|list| list.contains(origin)).count();
             let most = all.iter().flatten().map(|origin| readers(&origin)).max();

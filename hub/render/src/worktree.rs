@@ -16,6 +16,7 @@ pub mod lock;
 mod macs;
 mod object_notes;
 pub mod plan;
+mod restart_notes;
 mod service_notes;
 mod shared_crds;
 mod sizes;
@@ -360,6 +361,7 @@ impl Worktree {
             defects.extend(unused_policies(&self.catalog));
         }
         defects.extend(self.goals.bundles.keys().flat_map(|bundle| self.window_notes(bundle)));
+        defects.extend(self.restart_note());
         self.check_bundle_limit(&mut defects);
         self.variable_notes(&mut defects);
         self.hiding_default_notes(&mut defects);
@@ -518,7 +520,8 @@ impl Worktree {
             objects.push(bound);
         }
         let checked = self.goals.bundles.get(full_path).and_then(|goal| goal.checked.get(&content.variant));
-        stamp(&mut objects, &changed, &checked.map_or(&rendered.variant, |checked| &checked.variant).settings);
+        let settings = &checked.map_or(&rendered.variant, |checked| &checked.variant).settings;
+        stamp(&mut objects, &changed, settings, &content.variables);
         Ok(objects)
     }
 

@@ -27,7 +27,7 @@ use crate::{GroupKind, Value, Variables, limits};
 
 pub use scan::{CLUSTER, Form, check_name};
 use scan::{Site, sites};
-pub use stamp::{STAMP_ANNOTATION, is_workload, stamp, used_configs};
+pub use stamp::{STAMP_ANNOTATION, config_digest, is_stamped, is_workload, stamp, used_configs};
 
 /// With the value `disabled`, excludes an object from binding.
 pub const BIND_ANNOTATION: &str = "drover.dev/bind";

@@ -48,6 +48,7 @@ pub mod report;
 pub mod restart;
 pub mod resume;
 pub mod revert;
+pub mod shared_config;
 pub mod stored;
 pub mod supplied;
 pub mod suspend;

@@ -108,7 +108,7 @@ impl Settings {
         self.apply_rules = self.apply_rules.max(SKIP_PREFLIGHT_RULES);
     }
 
-    /// Turns on `restartOnChange: all`, and requires a spoke that can decode that setting.
+    /// Makes plain ConfigMaps and Secrets restart Pods too, and requires a spoke that can decode that setting.
     pub fn restart_on_any_change(&mut self) {
         self.restarts_on_any_change = true;
         self.apply_rules = self.apply_rules.max(POD_SETTINGS_RULES);

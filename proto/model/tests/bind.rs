@@ -262,7 +262,7 @@ fn stamp_of(kind: &str, namespace: &str, pod: Json, sources: &[(Json, bool)]) ->
     let mut objects = vec![workload(kind, namespace, pod)];
     objects.extend(sources.iter().map(|(object, _)| object.clone()));
     let bound: Vec<bool> = std::iter::once(false).chain(sources.iter().map(|(_, bound)| *bound)).collect();
-    stamp(&mut objects, &bound, &proto_model::Settings::default());
+    stamp(&mut objects, &bound, &proto_model::Settings::default(), &Variables::default());
     let pointer = "/spec/template/metadata/annotations/drover.dev~1bound";
     objects[0].pointer(pointer).and_then(Json::as_str).map(str::to_owned)
 }

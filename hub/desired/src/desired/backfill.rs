@@ -13,6 +13,7 @@ use super::goals::{BundleGoals, goals};
 use super::input::{RenderInput, Tools};
 use super::inputs::Inputs;
 use super::renderings::Renderings;
+use super::shared_configs::dependencies;
 use super::source_recipes::SourceRecipes;
 use super::variables::{ClusterFacts, SharedDeclarations, layers};
 use crate::source::catalog::{Catalog, Guard, full_name};
@@ -56,7 +57,9 @@ impl EarlierCommit {
         let mut catalog = catalog.clone();
         catalog.clusters = head.map(|head| head.clusters.clone()).unwrap_or_default();
         let mut recipes = SourceRecipes { recipes: recipes.recipes.clone(), ..SourceRecipes::default() };
-        recipes.recipes.retain(|name, _| *name == bundle);
+        // Its Pods may read their ConfigMaps and Secrets.
+        let needed = catalog.bundles.get(&bundle).map(|item| dependencies(&catalog, item)).unwrap_or_default();
+        recipes.recipes.retain(|name, _| *name == bundle || needed.contains(name));
         Self { bundle, catalog, recipes, heads, has_defects }
     }
 
@@ -110,7 +113,7 @@ impl EarlierCommit {
         let inputs =
             Inputs { catalog: &self.catalog, common, source_recipes: &self.recipes, clusters, renderings, tools };
         let mut goals = goals(inputs, &Guard::default());
-        if !goals.missing.is_empty() {
+        if goals.rendering.contains(&self.bundle) && !goals.missing.is_empty() {
             return Progress::Missing(goals.missing);
         }
         let Some(bundle) = goals.bundles.remove(&self.bundle) else {

@@ -17,7 +17,10 @@ const CLUSTERS: usize = 6;
 const SETS: usize = 3;
 const BUNDLES: [(&str, &str); 5] = [
     ("plain", "variables: {id: {}, tag: one}, targets: [{selector: {}}]"),
-    ("edge", "variables: {id: none, zone: {}}, targets: [{selector: {matchLabels: {tier: edge}}}]"),
+    (
+        "edge",
+        "variables: {id: none, zone: {}}, dependsOn: [{bundle: plain}], targets: [{selector: {matchLabels: {tier: edge}}}]",
+    ),
     (
         "late",
         "variables: {id: {late: true}}, render: {helm: {chart: ., values: {id: '${id}'}}}, targets: [{selector: {}}]",
@@ -141,8 +144,14 @@ fn rendering(input: &RenderInput) -> Rendering {
     let names = input.settings.binds.keys().filter(|name| !input.early.0.contains_key(*name));
     let mut data: BTreeMap<&str, String> = names.map(|name| (&**name, format!("${{{name}}}"))).collect();
     data.insert("input", input.late.as_ref().map_or(input.digest, |late| late.shared).to_string());
-    let manifest =
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "namespace": "a"}, "data": data});
+    let metadata = json!({"name": "a", "namespace": "a"});
+    let mut manifest = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data});
+    // Its Pods read the ConfigMap of its dependency.
+    if input.bundle == "main/edge" {
+        let pod = json!({"volumes": [{"configMap": {"name": "a"}}]});
+        let template = json!({"metadata": {"annotations": data}, "spec": pod});
+        manifest = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": {"template": template}});
+    }
     let object = Object::from_body(serde_json::to_vec(&manifest).unwrap()).unwrap();
     let meta = VariantMeta::of(&input.settings, std::slice::from_ref(&object)).unwrap();
     Rendering { variant: Digest::of(&object.digest.0), meta: Arc::new(meta) }

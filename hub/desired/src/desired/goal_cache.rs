@@ -51,6 +51,8 @@ pub(super) struct Published {
     clusters: RoaringBitmap,
     /// The names of their unbound `${…}`, which a VariableSet can turn into defects.
     literals: BTreeSet<String>,
+    /// Whether the goal may depend on the ConfigMaps and Secrets of other bundles.
+    pub(super) reads_undeclared_configs: bool,
 }
 
 impl Published {
@@ -60,6 +62,7 @@ impl Published {
             *published.by_variant.entry(rendering.variant).or_default() |= clusters;
             let literals = rendering.meta.objects.iter().flat_map(|object| &object.literals.references);
             published.literals.extend(literals.map(|literal| literal.name.clone()));
+            published.reads_undeclared_configs |= !rendering.meta.undeclared_configs().is_empty();
         }
         published.clusters |= published.by_variant.values().union();
         published

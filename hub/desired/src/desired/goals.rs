@@ -19,7 +19,8 @@ use super::override_digests::{self, OverrideDigest};
 use super::recipe::Recipe;
 use super::renderings::{BundleRenderings, Lookup, Rendering, Unrendered};
 use super::resolver::{Need, Resolver};
-use super::settings::LateSettings;
+use super::settings::{LateSettings, SpokeNeeds};
+use super::shared_configs::{Dependencies, Readers, SharedConfigs, Unknown};
 use super::unlisted_variables::unlisted_variables;
 use super::variable_checks::{VariableChecker, problem};
 use super::variables::{ClusterFacts, Layers, layers};
@@ -108,6 +109,8 @@ pub struct BundleGoals {
     pub site_dependencies: Vec<SiteDependency>,
     /// The full names of its dependencies in the same cluster.
     pub depends_on: Vec<String>,
+    /// The full names of the dependencies whose ConfigMaps or Secrets its Pods read.
+    pub reads_from: BTreeSet<String>,
     /// Whether it has an explicit `replaceStuckPods: false`. In a variant, that would change existing digests.
     pub keeps_stuck_pods: bool,
     /// Empty unless the policy has `cover`.
@@ -162,6 +165,7 @@ pub fn goals_after<B>(
     let excluded = inputs.clusters.iter().filter(|cluster| !clusters.index.all().contains(cluster.number));
     let excluded: Index = excluded.map(|cluster| (cluster.number, &cluster.labels)).collect();
     let update = CacheUpdate::new(last, inputs, clusters);
+    let configs = SharedConfigs::new(inputs, clusters, &update);
     let mut goals = Goals { held: inputs.catalog.held.clone(), ..Goals::default() };
     goals.held.extend(inputs.source_recipes.held.clone());
     goals.has_stray_manifests = inputs.source_recipes.has_stray_manifests;
@@ -179,14 +183,15 @@ pub fn goals_after<B>(
             goals.hold(bundle_name, misspelt);
             continue;
         }
-        let (cached, _) = update.bundle(bundle_name, item, recipe);
+        let (mut cached, _) = update.bundle(bundle_name, item, recipe);
+        configs.invalidate(item, &mut cached);
         goals.cache.insert(bundle_name, cached.clone());
         if cached.published.is_some() && cached.outdated.is_empty() {
             unchanged.push(bundle_name.clone());
             continue;
         }
         let builder = BundleGoalsBuilder { inputs, item, recipe, clusters };
-        match builder.build(&cached, hub_guard, &mut goals) {
+        match builder.build(&cached, &configs, hub_guard, &mut goals) {
             Ok(Some(bundle)) => {
                 let stage = stages.get(bundle_name).map(|from| from.clone().map_or(StageRole::First, StageRole::After));
                 goals.bundles.insert(bundle_name.clone(), reduce(bundle_name, BundleGoals { stage, ..bundle }));
@@ -255,6 +260,7 @@ impl BundleGoals {
         let kept = previous.pairs.iter().map(|(content, clusters)| (content.clone(), clusters - &scope));
         self.pairs.extend(kept.filter(|(_, clusters)| !clusters.is_empty()));
         self.pairs = merged(self.pairs);
+        self.reads_from.extend(previous.reads_from.iter().cloned());
         for (variant, checked) in &previous.checked {
             if self.pairs.binary_search_by_key(variant, |(content, _)| content.variant).is_ok() {
                 self.checked.entry(*variant).or_insert_with(|| checked.clone());
@@ -372,6 +378,7 @@ struct Contents {
     /// In no order, and a content may be repeated.
     pairs: Vec<(PairContent, RoaringBitmap)>,
     checked: BTreeMap<Digest, VariantWithChecks>,
+    reads_from: BTreeSet<String>,
 }
 
 /// Computes the goals of one bundle.
@@ -387,6 +394,7 @@ impl BundleGoalsBuilder<'_> {
     fn build<B>(
         &self,
         cached: &CachedBundle,
+        configs: &SharedConfigs<'_>,
         hub_guard: &Guard,
         goals: &mut Goals<B>,
     ) -> Result<Option<BundleGoals>, Vec<Defect>> {
@@ -401,7 +409,19 @@ impl BundleGoalsBuilder<'_> {
         if found.has_failed || is_rendering && found.failures.hold_bundle(common, true) {
             return Err(found.failures.defects);
         }
-        if is_rendering {
+        let metas = found.complete.iter().chain(&found.templates).map(|(rendering, _)| &*rendering.meta);
+        let dependencies = match configs.dependencies_of(self.item, metas) {
+            Ok(dependencies) => Some(dependencies),
+            Err(Unknown::Rendering) => None,
+            Err(Unknown::Defective { bundle }) => {
+                let message = format!(
+                    "dependency {bundle} has a defect, and may declare a ConfigMap or Secret that this bundle's Pods read; \
+                     fix that bundle first"
+                );
+                return Err(vec![self.item.defect("spec.dependsOn", message)]);
+            }
+        };
+        let (false, Some(dependencies)) = (is_rendering, dependencies) else {
             // The poller reports only the renderings that it has started, and a failure can lead to further ones.
             if !found.failures.defects.is_empty() {
                 let defect =
@@ -411,18 +431,18 @@ impl BundleGoalsBuilder<'_> {
             goals.held.insert(name.clone(), RENDERING_IN_PROGRESS.into());
             goals.rendering.insert(name.clone());
             return Ok(None);
-        }
+        };
         let is_complete = found.unrendered.is_empty() && found.failures.defects.is_empty();
         let published = is_complete.then(|| Published::of(&found.complete, found.failures.clusters()));
         let changes = published.as_ref().zip(cached.published.as_ref()).map(|(now, before)| now.changes_since(before));
         let amendment = changes.and_then(|changes| {
             let scope = changes | &cached.outdated;
             // The text and the effect of an error depend on the other clusters.
-            let (bundle, notes) = self.assign(found.within(&scope), hub_guard).ok()?;
+            let (bundle, notes) = self.assign(found.within(&scope), &dependencies, hub_guard).ok()?;
             notes.is_empty().then_some(BundleGoals { scope: Some(scope), ..bundle })
         });
-        let (bundle, notes) =
-            amendment.map_or_else(|| self.assign(found, hub_guard), |bundle| Ok((bundle, Vec::new())))?;
+        let (bundle, notes) = amendment
+            .map_or_else(|| self.assign(found, &dependencies, hub_guard), |bundle| Ok((bundle, Vec::new())))?;
         if notes.is_empty() {
             goals.amendable.extend(published.map(|published| (name.clone(), Arc::new(published))));
         } else {
@@ -436,15 +456,17 @@ impl BundleGoalsBuilder<'_> {
     fn assign(
         &self,
         found: BundleRenderings<'_>,
+        dependencies: &Dependencies<'_>,
         hub_guard: &Guard,
     ) -> Result<(BundleGoals, Vec<Defect>), Vec<Defect>> {
         let BundleRenderings { complete, mut templates, mut unrendered, late_checks, mut failures, .. } = found;
         self.check_slips(complete.iter().chain(&templates))?;
-        let mut contents = self.bind(&complete, &mut failures)?;
+        let mut contents = self.bind(&complete, dependencies, &mut failures)?;
         templates.iter_mut().for_each(|(_, clusters)| *clusters -= failures.clusters());
         let generating = templates.iter().filter(|(template, _)| template.meta.is_template());
         let generating: RoaringBitmap = generating.flat_map(|(_, clusters)| clusters).collect();
-        let templates = self.bind(&templates, &mut failures)?;
+        let templates = self.bind(&templates, dependencies, &mut failures)?;
+        contents.reads_from.extend(templates.reads_from.iter().cloned());
         // A cluster that lacks another value has no use for a check.
         for part in unrendered.iter_mut().filter(|part| part.purpose == Purpose::LateCheck) {
             part.clusters.retain(|(number, _)| !failures.clusters().contains(*number));
@@ -486,7 +508,12 @@ impl BundleGoalsBuilder<'_> {
     }
 
     /// Gives each cluster its variables, or adds it to `failures`. The error holds the bundle whichever clusters it hits.
-    fn bind(&self, rendered: &[(&Rendering, RoaringBitmap)], failures: &mut Failures) -> Result<Contents, Vec<Defect>> {
+    fn bind(
+        &self,
+        rendered: &[(&Rendering, RoaringBitmap)],
+        dependencies: &Dependencies<'_>,
+        failures: &mut Failures,
+    ) -> Result<Contents, Vec<Defect>> {
         let mut contents = Contents::default();
         let layers = LazyCell::new(|| layers(self.inputs.common, self.item, self.clusters.index));
         let mut invalid = Vec::new();
@@ -499,13 +526,17 @@ impl BundleGoalsBuilder<'_> {
             misused.extend(facts::secret_variables(&self.item.spec, &rendering.meta));
             self.check_permissions(&rendering.meta, &tables, &mut forbidden);
             invalid.extend(self.withhold_invalid(&rendering.meta, &mut tables, failures));
-            let mut with_secrets = None;
-            for (variables, members) in tables {
-                let variant = match variables.secret_names().next() {
-                    Some(_) => *with_secrets.get_or_insert_with(|| self.require_secrets(rendering, variant, checked)),
-                    None => variant,
-                };
-                contents.pairs.push((PairContent { variant, variables: variables.into() }, members));
+            let mut variants = BTreeMap::new();
+            for Readers { variables, dependencies, clusters } in
+                dependencies.add_digests(&rendering.meta, tables, failures)
+            {
+                let needs =
+                    SpokeNeeds { binds_secrets: variables.secret_names().next().is_some(), reads_from: dependencies };
+                let variant = *variants.entry(needs).or_insert_with_key(|needs| {
+                    contents.reads_from.extend(needs.reads_from.iter().cloned());
+                    self.with_needs(rendering, variant, needs, checked)
+                });
+                contents.pairs.push((PairContent { variant, variables: variables.into() }, clusters));
             }
         }
         // Examples stand in for reports, so a failure means that no cluster could supply a usable value.
@@ -521,7 +552,7 @@ impl BundleGoalsBuilder<'_> {
 
     fn with_policy(
         &self,
-        Contents { pairs, checked }: Contents,
+        Contents { pairs, checked, reads_from }: Contents,
         hub_guard: &Guard,
     ) -> Result<BundleGoals, Vec<Defect>> {
         let policy = self.inputs.common.policy(self.inputs.catalog, self.item);
@@ -538,6 +569,7 @@ impl BundleGoalsBuilder<'_> {
             path: self.recipe.path.clone(),
             site_dependencies: site_dependencies::of(self.inputs.catalog, self.item),
             depends_on: in_cluster.map(|dependency| full_name(&self.item.source, &dependency.bundle)).collect(),
+            reads_from,
             keeps_stuck_pods: self.item.spec.replace_stuck_pods == Some(false),
             stage: None,
             replaces: self.item.spec.replaces.iter().map(|old| full_name(&self.item.source, old)).collect(),
@@ -566,16 +598,20 @@ impl BundleGoalsBuilder<'_> {
         Ok(digest)
     }
 
-    /// The digest of a copy of the variant that needs a spoke which can bind values from its Secret.
-    fn require_secrets(
+    /// The digest of the variant with the settings that some clusters' variables need.
+    fn with_needs(
         &self,
         rendering: &Rendering,
         variant: Digest,
+        needs: &SpokeNeeds,
         checked: &mut BTreeMap<Digest, VariantWithChecks>,
     ) -> Digest {
+        if *needs == SpokeNeeds::default() {
+            return variant;
+        }
         let plain = || rendering.meta.variant(&self.recipe.settings, Vec::new());
         let mut variant = checked.get(&variant).map_or_else(plain, |one| one.variant.clone());
-        variant.settings.apply_rules = variant.settings.apply_rules.max(proto_model::supplied::APPLY_RULES);
+        needs.add_to(&mut variant.settings);
         let digest = variant.digest();
         checked.insert(digest, VariantWithChecks { rendered: rendering.variant, variant });
         digest

@@ -14,7 +14,7 @@ use super::lock::Origin;
 use crate::source::catalog::spec::Lookup;
 
 /// Increase this whenever the same input would render differently. It invalidates all cached renderings.
-pub const RENDERER_VERSION: u32 = 8;
+pub const RENDERER_VERSION: u32 = 9;
 
 /// The input for one combination of a bundle's target, overrides and early variables.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -19,6 +19,7 @@ use proto_model::{
 use proto_sops::EncryptedFile;
 use serde_json::{Value as Json, json};
 
+use super::configs::{ConfigReference, ConfigRole};
 use super::literals::Literals;
 use super::object_labels::BoundLabel;
 use crate::removals::{Crd, Identities};
@@ -74,6 +75,7 @@ pub struct ObjectMeta {
     pub has_upgrade_path: bool,
     /// Set for a CRD.
     pub crd: Option<Arc<Crd>>,
+    pub(super) config: Option<Box<ConfigRole>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -150,6 +152,32 @@ impl VariantMeta {
     #[must_use]
     pub fn is_template(&self) -> bool {
         self.objects.iter().any(|object| object.is_template)
+    }
+
+    fn config_references(&self) -> impl Iterator<Item = ConfigReference<'_>> {
+        self.objects.iter().flat_map(|object| {
+            let reads = match object.config.as_deref() {
+                Some(ConfigRole::Reader(reads)) => &reads[..],
+                _ => &[],
+            };
+            reads.iter().map(|(kind, name)| ConfigReference { kind, namespace: &object.identity.namespace, name })
+        })
+    }
+
+    /// The ConfigMaps and Secrets that its Pods read, and that it does not declare.
+    pub(super) fn undeclared_configs(&self) -> BTreeSet<ConfigReference<'_>> {
+        let is_declared =
+            |reference: &ConfigReference<'_>| self.objects.iter().any(|object| reference.is(&object.identity));
+        self.config_references().filter(|reference| !is_declared(reference)).collect()
+    }
+
+    /// Whether its Pods read a ConfigMap or Secret of it without variables or encrypted values. Every spoke restarts Pods for
+    /// the others.
+    pub(super) fn reads_plain_config(&self) -> bool {
+        let is_plain =
+            |object: &ObjectMeta| object.uses.is_empty() && !object.is_encrypted && !object.has_decrypted_values;
+        self.config_references()
+            .any(|reference| self.objects.iter().any(|object| reference.may_be(&object.identity) && is_plain(object)))
     }
 
     /// Whether names or namespaces depend on variables.
@@ -239,6 +267,7 @@ impl ObjectMeta {
             crd: is_crd.then(|| Arc::new(Crd::of(digest, &manifest))),
             literals: Literals::of(&manifest, &identity.kind, &settings.binds),
             bound_labels: BoundLabel::all(&manifest, &identity.kind),
+            config: ConfigRole::of(&identity, &manifest).map(Box::new),
             digest,
             identity,
             api_version,

@@ -1,10 +1,10 @@
 //! Converts a bundle's declaration into the settings that the spoke applies it with.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::Settings;
 use proto_model::bind::CLUSTER;
-use proto_model::variant::{Adopt, Binds, Dependency, Drift, Ignore, OnRemoval};
+use proto_model::variant::{Adopt, Binds, Dependency, Drift, Ignore, OnRemoval, Until};
 
 use super::meta::VariantMeta;
 use crate::feature::Feature;
@@ -96,9 +96,14 @@ impl LateSettings {
         };
         Self {
             skips_preflight: spec.preflight == Some(false),
-            restarts_on_any_change: spec.restart_on_change == spec::RestartOnChange::All
-                && has("", &["ConfigMap", "Secret"])
-                && has("apps", &["Deployment", "StatefulSet", "DaemonSet"]),
+            restarts_on_any_change: match spec.restart_on_change {
+                spec::RestartOnChange::Never => false,
+                spec::RestartOnChange::Always => meta.reads_plain_config(),
+                // The same restarts. Variants that are deployed have the setting in more cases, and must keep their digests.
+                spec::RestartOnChange::All => {
+                    has("", &["ConfigMap", "Secret"]) && has("apps", &["Deployment", "StatefulSet", "DaemonSet"])
+                }
+            },
             replaces_stuck_pods: spec.replace_stuck_pods == Some(true) && has("apps", &["StatefulSet"]),
             extra_images: spec.extra_images.clone(),
             runs_post_hooks_after_apply: spec.post_hooks == Some(spec::PostHooks::AfterApply),
@@ -121,6 +126,29 @@ impl LateSettings {
         if !self.extra_images.is_empty() {
             settings.extra_images = self.extra_images;
             settings.apply_rules = settings.apply_rules.max(Feature::Prepull.apply_rules());
+        }
+    }
+}
+
+/// Settings that a variant needs only together with some clusters' variables.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SpokeNeeds {
+    /// Whether a value is in the cluster's Secret.
+    pub(super) binds_secrets: bool,
+    /// The dependencies whose ConfigMaps or Secrets the Pods read.
+    pub(super) reads_from: BTreeSet<String>,
+}
+
+impl SpokeNeeds {
+    pub(super) fn add_to(&self, settings: &mut Settings) {
+        if self.binds_secrets {
+            settings.apply_rules = settings.apply_rules.max(Feature::SuppliedVariables.apply_rules());
+        }
+        for bundle in &self.reads_from {
+            // Pods that restart before the dependency is updated would keep the old values.
+            settings.depends_on.retain(|dependency| dependency.bundle != *bundle);
+            settings.depends_on.push(Dependency { bundle: bundle.clone(), until: Until::Current });
+            settings.apply_rules = settings.apply_rules.max(Feature::SharedConfigs.apply_rules());
         }
     }
 }

@@ -165,7 +165,6 @@ impl Substitution {
                 }
                 let References { mut known, defaulted, supplied, .. } = site.found;
                 unit.unset_variables.extend(defaulted.iter().cloned());
-                unit.settings.keeps_pods |= super::is_data(object);
                 if matches!(&*site.pointer, "/metadata/name" | "/metadata/namespace") {
                     known.extend(defaulted.into_iter().map(|name| (name, String::new())));
                     unit.identity_variables.extend(known.keys().cloned());
@@ -201,7 +200,7 @@ impl Substitution {
                 Value::Unset | Value::Derived => {}
             }
         }
-        (unit.settings.has_flux_syntax, unit.settings.keeps_pods) = (true, true);
+        unit.settings.has_flux_syntax = true;
         let advice = "remote objects get only the listed variables, as text; after `drover lock`, look for ${ in the \
                       output of `drover render`";
         context.report([finding(kustomization, Level::Untranslated, advice)]);

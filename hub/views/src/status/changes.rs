@@ -290,7 +290,14 @@ impl Comparer<'_> {
         let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
         let changes = names.into_iter().filter(|name| old.get(*name) != new.get(*name)).map(|name| {
             let [before, after] = [&old, &new].map(|table| table.get(name).map(ToString::to_string));
-            shortened(name.clone(), before, after)
+            match proto_model::shared_config::object_of(name) {
+                // The digest of a Secret could be used to test guesses.
+                Some(object) => {
+                    let [before, after] = [before, after].map(|digest| digest.map(|_| difference::MASK.to_owned()));
+                    shortened(format!("{object} of a dependency"), before, after)
+                }
+                None => shortened(name.clone(), before, after),
+            }
         });
         Some(changes.collect())
     }
@@ -373,7 +380,7 @@ impl Comparer<'_> {
                 manifests.push(manifest);
             }
         }
-        Content::new(&variant.settings, manifests, &self.table(pair)?)
+        Content::new(&variant.settings, manifests, self.table(pair)?)
     }
 
     /// The fields that fit within the limits, as text.

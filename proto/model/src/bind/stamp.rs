@@ -6,7 +6,7 @@ use serde_json::{Map, Value as Json};
 
 use super::kind_of;
 use crate::digest::canonical;
-use crate::{Digest, Settings};
+use crate::{Digest, Settings, Variables, shared_config};
 
 /// Annotation of a pod template: a digest over the bound ConfigMaps and Secrets that its pods use.
 pub const STAMP_ANNOTATION: &str = "drover.dev/bound";
@@ -19,7 +19,8 @@ type Key = (&'static str, String, String);
 /// `objects` are all objects of one bundle after [`super::bind`], and `bound[i]` is true if binding changed
 /// `objects[i]`. An object with decrypted values counts as bound, and with [`Settings::restarts_on_any_change`] every
 /// object does. Jobs are skipped, because they read their configuration when they run and their templates are immutable.
-pub fn stamp(objects: &mut [Json], bound: &[bool], settings: &Settings) {
+/// `variables` has the digests of the [objects of dependencies](shared_config).
+pub fn stamp(objects: &mut [Json], bound: &[bool], settings: &Settings, variables: &Variables) {
     if settings.keeps_pods {
         return;
     }
@@ -28,16 +29,18 @@ pub fn stamp(objects: &mut [Json], bound: &[bool], settings: &Settings) {
         .iter()
         .zip(bound)
         .filter(|(object, bound)| settings.restarts_on_any_change || **bound || crate::decrypted::is_marked(object))
-        .filter_map(|(object, _)| Some((key(object, default_namespace)?, content(object))))
+        .filter_map(|(object, _)| Some((key(object, default_namespace)?, config_digest(object))))
         .collect();
-    if digests.is_empty() {
-        return;
-    }
+    let digest_of = |key: &Key| {
+        let (kind, namespace, name) = key;
+        let shared = || Some(variables.0.get(&shared_config::variable(kind, namespace, name))?.to_string());
+        digests.get(key).map(Digest::to_string).or_else(shared)
+    };
     for object in objects {
         let used: BTreeSet<Key> = used_configs(object, default_namespace).into_iter().collect();
         let parts: Vec<Vec<u8>> = used
             .iter()
-            .filter_map(|key| Some((key, digests.get(key)?)))
+            .filter_map(|key| Some((key, digest_of(key)?)))
             .map(|((kind, _, name), digest)| format!("{kind}/{name}/{digest}").into_bytes())
             .collect();
         if !parts.is_empty() {
@@ -58,8 +61,9 @@ fn key(object: &Json, default_namespace: &str) -> Option<Key> {
     Some((kind_name, namespace(object, default_namespace).to_owned(), name.to_owned()))
 }
 
-// Covers only the data that pods can read, so a label change restarts nothing.
-fn content(object: &Json) -> Digest {
+/// The digest of a ConfigMap's or Secret's data. It covers only what pods can read, so a label change restarts nothing.
+#[must_use]
+pub fn config_digest(object: &Json) -> Digest {
     let parts: Vec<Vec<u8>> = ["data", "binaryData", "stringData"]
         .iter()
         .map(|field| object.get(field).map(canonical).unwrap_or_default())
@@ -72,6 +76,12 @@ fn content(object: &Json) -> Digest {
 pub fn is_workload(object: &Json) -> bool {
     let kind = kind_of(object);
     ["Deployment", "StatefulSet", "DaemonSet"].iter().any(|kind_name| kind.is("apps", kind_name))
+}
+
+/// Whether a workload has [`STAMP_ANNOTATION`].
+#[must_use]
+pub fn is_stamped(object: &Json) -> bool {
+    crate::object::annotation(&object["spec"]["template"], STAMP_ANNOTATION).is_some()
 }
 
 fn list<'a>(value: &'a Json, field: &str) -> impl Iterator<Item = &'a Json> {

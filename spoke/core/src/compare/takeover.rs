@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::bind::{STAMP_ANNOTATION, is_workload};
+use proto_model::bind::{STAMP_ANNOTATION, is_stamped, is_workload};
 use proto_model::comparison::{Compared, Verdict};
 use proto_model::decrypted::Redactor;
 use proto_model::live_diff::{self, Change};
@@ -63,7 +63,6 @@ impl Takeover<'_> {
             (compared.verdict, compared.fields, compared.fields_more) = (Verdict::Different, fields, more);
             compared.restarts_pods = restart::replaces_pods(&before, &after);
         }
-        let is_stamped = |state: &Json| object::annotation(&state["spec"]["template"], STAMP_ANNOTATION).is_some();
         if is_stamped(&after) && !is_stamped(&before) {
             compared.message = format!("set `restartOnChange: false` to take it over without {STAMP_ANNOTATION}");
         } else if !self.is_of_release(&live) && foreign_owner::foreign_owners(body).iter().any(ForeignOwner::is_helm) {

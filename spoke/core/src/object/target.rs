@@ -151,11 +151,20 @@ pub fn bind_all(
     }
     let swap = |index: usize| Some((index, secret_variables::swap_for_fingerprint(&mut bound[index], keys)?));
     let originals: Vec<(usize, Json)> = with_secrets.into_iter().filter_map(swap).collect();
-    bind::stamp(&mut bound, &was_bound, &variant.settings);
+    bind::stamp(&mut bound, &was_bound, &variant.settings, &with_fingerprints(variables, keys));
     originals.into_iter().for_each(|(index, original)| bound[index] = original);
     decrypted.into_iter().for_each(|(index, data)| bound[index]["data"] = data);
     bound.iter_mut().for_each(secret::encode);
     Ok(bound)
+}
+
+/// The digest of a dependency's Secret must be keyed too, before it enters a stamp.
+fn with_fingerprints(variables: &Variables, keys: &AgeKeys) -> Variables {
+    let mut keyed = variables.clone();
+    for (_, digest) in keyed.0.iter_mut().filter(|(name, _)| proto_model::shared_config::is_secret(name)) {
+        *digest = proto_model::Value::Text(keys.fingerprint(digest.text().as_bytes()).to_string());
+    }
+    keyed
 }
 
 /// Anyone who may read a Pod can read its stamp, so plain Secrets enter it like encrypted ones. Returns their `data`.

@@ -176,7 +176,8 @@ impl Backend for Reconciler {
     fn on_age_keys_changed(&mut self, store: &LedgerStore, _now: Now) {
         for (name, content) in store.contents() {
             let Some(Entry::Run(assignment)) = store.ledger().entries.get(name) else { continue };
-            let has_secrets = assignment.variables.secret_names().next().is_some();
+            let has_secrets = assignment.variables.secret_names().next().is_some()
+                || assignment.variables.0.keys().any(|name| proto_model::shared_config::is_secret(name));
             let uses_keys = || content.variant().settings.restarts_on_any_change || has_encrypted(content);
             if let Some(bundle) = self.bundles.get_mut(name).filter(|_| has_secrets || uses_keys()) {
                 bundle.invalidate_plan();

@@ -131,6 +131,21 @@ impl RolloutPolicySpec {
         self.waves.iter().any(|wave| !wave.metrics.is_empty())
     }
 
+    /// The policy of a rollout that updates all clusters at once.
+    #[must_use]
+    pub fn single_wave() -> Self {
+        Self { waves: vec![Wave::default()], ..Self::built_in() }
+    }
+
+    /// The same policy, but no cluster is updated without an approval.
+    #[must_use]
+    pub fn with_first_approval(mut self) -> Self {
+        if let Some(first) = self.waves.first_mut().filter(|first| first.approval == Approval::None) {
+            first.approval = Approval::Required;
+        }
+        self
+    }
+
     /// Removes all soak times. Used for a bundle's first deployment, which cannot break anything that is running.
     #[must_use]
     pub fn without_soak(mut self) -> Self {

@@ -1,4 +1,4 @@
-//! A bundle's `restartOnChange`: `false`, `true` or `all`. The first two are stored as booleans.
+//! A bundle's `restartOnChange`: `false`, or `true` and its synonym `all`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,13 +8,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 const ALL: &str = "all";
 
-/// Which of a bundle's ConfigMaps and Secrets restart the pods that use them.
+/// Whether a changed ConfigMap or Secret restarts the bundle's Pods that read it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RestartOnChange {
     Never,
-    /// Those with variables or encrypted values.
     #[default]
-    Bound,
+    Always,
     All,
 }
 
@@ -22,7 +21,7 @@ impl Serialize for RestartOnChange {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Never => serializer.serialize_bool(false),
-            Self::Bound => serializer.serialize_bool(true),
+            Self::Always => serializer.serialize_bool(true),
             Self::All => serializer.serialize_str(ALL),
         }
     }
@@ -39,7 +38,7 @@ impl<'de> Deserialize<'de> for RestartOnChange {
             }
 
             fn visit_bool<E: de::Error>(self, restarts: bool) -> Result<RestartOnChange, E> {
-                Ok(if restarts { RestartOnChange::Bound } else { RestartOnChange::Never })
+                Ok(if restarts { RestartOnChange::Always } else { RestartOnChange::Never })
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<RestartOnChange, E> {
@@ -74,8 +73,8 @@ mod tests {
 
     #[test]
     fn booleans_keep_their_stored_form() {
-        use RestartOnChange::{All, Bound, Never};
-        for (value, text) in [(Never, "false"), (Bound, "true"), (All, r#""all""#)] {
+        use RestartOnChange::{All, Always, Never};
+        for (value, text) in [(Never, "false"), (Always, "true"), (All, r#""all""#)] {
             assert_eq!(serde_json::to_string(&value).ok().as_deref(), Some(text));
             assert_eq!(serde_json::from_str(text).ok(), Some(value));
         }

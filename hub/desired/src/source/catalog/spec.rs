@@ -126,8 +126,8 @@ pub struct BundleSpec {
     /// Former names of this bundle in the same source. Their objects are transferred to it instead of being deleted.
     #[serde(default)]
     pub replaces: Vec<String>,
-    /// When to restart pods that use a changed ConfigMap or Secret of the bundle. `all`: always. `true`: only if it has
-    /// variables or encrypted values. `false`: never.
+    /// Whether Pods restart when a ConfigMap or Secret that they read changes, in this bundle or in one that it depends on.
+    /// `all` is the same as `true`.
     #[serde(default)]
     pub restart_on_change: RestartOnChange,
     /// A Helm release in the bundle's namespace whose objects are adopted although the release still exists.

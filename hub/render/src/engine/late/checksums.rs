@@ -53,7 +53,7 @@ impl Places {
     fn restarts(&self, object: &Json, name: &str, settings: &Settings) -> bool {
         self.secrets.iter().filter(|(_, names)| names.contains(name)).any(|(secret, _)| {
             let mut pair = [secret.clone(), object.clone()];
-            bind::stamp(&mut pair, &[true, false], settings);
+            bind::stamp(&mut pair, &[true, false], settings, &proto_model::Variables::default());
             pair[1] != *object
         })
     }

@@ -14,6 +14,7 @@ pub(super) enum Form {
 
 pub(super) struct Content<'a> {
     settings: &'a Settings,
+    variables: Variables,
     unbound: Vec<Json>,
     /// `None` where binding changes nothing.
     bound: Vec<Option<Json>>,
@@ -26,14 +27,14 @@ pub(super) fn concerns_pods(manifest: &Json) -> bool {
 
 impl<'a> Content<'a> {
     /// `None` if the variables do not fit.
-    pub(super) fn new(settings: &'a Settings, unbound: Vec<Json>, variables: &Variables) -> Option<Self> {
+    pub(super) fn new(settings: &'a Settings, unbound: Vec<Json>, variables: Variables) -> Option<Self> {
         let mut bound = Vec::new();
         for manifest in &unbound {
             // Ansible gets the variables beside its files.
-            let result = settings.ansible.is_none().then(|| bind::bind(manifest, variables, &settings.binds));
+            let result = settings.ansible.is_none().then(|| bind::bind(manifest, &variables, &settings.binds));
             bound.push(result.transpose().ok()?.filter(|result| result != manifest));
         }
-        Some(Self { settings, unbound, bound })
+        Some(Self { settings, variables, unbound, bound })
     }
 
     fn manifests(&self, form: Form) -> impl Iterator<Item = &Json> {
@@ -86,7 +87,7 @@ impl<'a> Content<'a> {
             // Without a key, any new ciphertext may be a new value.
             are_bound.push(bound.is_some() || manifest.get(encrypted::FILES_FIELD).is_some());
         }
-        bind::stamp(&mut objects, &are_bound, self.settings);
+        bind::stamp(&mut objects, &are_bound, self.settings, &self.variables);
         identities.into_iter().zip(objects).collect()
     }
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto_model::ProblemReason;
+use proto_model::bind;
 use proto_model::live_diff::{Change, compare};
 use proto_model::protocol_text::NOT_OWNED;
 use proto_model::variant::Adopt;
@@ -162,6 +163,10 @@ fn adopt_if_equal(handler: &mut ObjectHandler<'_>, live: &Live, result: &Live) -
     let remedy = match generated_keys::has_generated_values(desired) {
         // Adopting it would replace a password that is in use.
         true => "its chart generates values; set the live ones in the chart's values",
+        false if bind::is_stamped(desired) && !bind::is_stamped(current) => {
+            "it lacks the annotation that restarts Pods for a new configuration; set `restartOnChange: false` to adopt it \
+             without a restart, or `adopt: always`"
+        }
         false => "make it match the manifest, delete it, or set `adopt: always`",
     };
     let message = format!("{NOT_OWNED}: {} differs at {}; {remedy}", handler.identity, list_pointers(&pointers));
