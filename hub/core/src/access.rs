@@ -52,7 +52,9 @@ pub fn permitted_policy_changes(fleet: &Fleet, root: &Catalog) -> Vec<Command> {
     let stored = fleet.permitted_policies();
     let declared = |source: &String| {
         let names = root.sources.get(source)?.spec.may.rollouts.as_ref()?;
-        Some(names.iter().filter_map(|name| Some(root.policy_named(name)?.spec.clone())).collect::<Vec<_>>())
+        let offered = names.iter().filter_map(|name| Some(root.policy_named(name)?.spec.clone()));
+        // The hub adds that approval when it renders a bundle differently.
+        Some(Vec::from_iter(offered.flat_map(|policy| [policy.clone(), policy.with_first_approval()])))
     };
     let sources = root.sources.keys().chain(stored.keys().filter(|source| !root.sources.contains_key(*source)));
     let wanted = sources.filter(|_| fleet.supports(Feature::Approvers)).map(|source| (source, declared(source)));

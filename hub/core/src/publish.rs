@@ -13,6 +13,7 @@ mod clusters;
 mod earlier_heads;
 mod force_push;
 pub mod live_fields;
+mod rerendering;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,9 +26,10 @@ use hub_desired::desired::{DeployedBundles, GoalCache, Goals, OverrideDigest};
 use hub_desired::feature::Feature;
 use hub_desired::goal::{Bits, Pair, SiteDependency, StageRole, UnrenderedGap, release_digest};
 use hub_desired::sorted::aligned;
-use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_desired::source::catalog::{Catalog, Guard};
 use proto_model::{Digest, limits};
+pub use rerendering::is_unfinished;
 use roaring::RoaringBitmap;
 
 use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Publish};
@@ -427,7 +429,7 @@ fn publish_id(fleet: &Fleet, head: &Head<BundleUpdate>) -> Digest {
 /// The rollout policy to publish; `None` until every replica supports rollouts. A bundle's first deployment cannot
 /// break anything, so it skips the soak times of the built-in waves.
 fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<RolloutPolicySpec>> {
-    let single_wave = || Arc::new(RolloutPolicySpec { waves: vec![Wave::default()], ..RolloutPolicySpec::built_in() });
+    let single_wave = || Arc::new(RolloutPolicySpec::single_wave());
     // A stage always has a rollout, because only that can prove a commit or be stopped.
     let policy = match (&desired.stage, desired.policy.clone()) {
         // Its first deployment is known only at the promotion.

@@ -25,10 +25,10 @@ impl Edited {
         let Some(accepted) = fleet.sources().get(&now.head.source).and_then(|source| source.head.as_ref()) else {
             return Self::All;
         };
-        let pushed = commits_since(&now.head.push, &now.head.commit, &accepted.commit);
-        let Some(pushed) = pushed.filter(|_| last.is_none_or(|last| has_same_values(last, now))) else {
+        let Some(pushed) = new_commits(fleet, now) else { return Self::All };
+        if last.is_some_and(|last| !has_same_values(last, now)) {
             return Self::All;
-        };
+        }
         let mut edited = match last {
             Some(last) => last.held_edits.clone(),
             None => bodies.defects(&accepted.defects).map(|stored| held_edits(fleet, &stored)).unwrap_or_default(),
@@ -37,12 +37,23 @@ impl Edited {
         Self::Only(edited)
     }
 
+    /// Whether a commit is known to have touched the bundle.
+    pub(super) fn names(&self, bundle: &str) -> bool {
+        matches!(self, Self::Only(bundles) if bundles.contains(bundle))
+    }
+
     pub(super) fn contains(&self, bundle: &str) -> bool {
         match self {
             Self::All => true,
             Self::Only(bundles) => bundles.contains(bundle),
         }
     }
+}
+
+/// The commits that the hub has fetched and not published; `None` if it cannot tell.
+pub(super) fn new_commits<'a>(fleet: &Fleet, now: &'a GoalInputs) -> Option<&'a [CommitNote]> {
+    let accepted = fleet.sources().get(&now.head.source)?.head.as_ref()?;
+    commits_since(&now.head.push, &now.head.commit, &accepted.commit)
 }
 
 /// The commits after `accepted`; `None` if one is unknown, or a force-push has removed any.

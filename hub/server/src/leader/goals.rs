@@ -17,7 +17,8 @@ use hub_store::{Kind, StoreError};
 use proto_model::Digest;
 
 use super::cluster_changes::gets_goals;
-use super::edits::Edited;
+use super::edits::{Edited, new_commits};
+use super::inherited::Inherited;
 use super::publisher::PreparedCommit;
 use crate::limits;
 use crate::runtime::unix_millis;
@@ -53,6 +54,7 @@ pub(super) struct GoalInputs {
     pub(super) clusters: Vec<ClusterFacts>,
     /// The bundles that were held, so that their goals still lack an edit.
     pub(super) held_edits: BTreeSet<String>,
+    inherited: Inherited,
     pub(super) level: u32,
     /// Whether a bundle is held until it is rendered.
     pub(super) awaits_rendering: bool,
@@ -93,6 +95,7 @@ pub(super) fn plan(
         all,
         clusters,
         held_edits: BTreeSet::new(),
+        inherited: Inherited::default(),
         level: fleet.level(),
         awaits_rendering: false,
         cache: GoalCache::default(),
@@ -100,6 +103,11 @@ pub(super) fn plan(
         error_count: 0,
     };
     let edited = Edited::of(fleet, bodies, &computed, last);
+    let mut inherited = match last {
+        Some(last) => last.inherited.after(new_commits(fleet, &computed).unwrap_or_default()),
+        None => Inherited::at_start(fleet, &computed.head.source, &edited),
+    };
+    let mut gated = BTreeSet::new();
     let common = computed.common();
     let before =
         last.filter(|_| is_below_limit).map(|last| (last, last.common(), publish::verified(fleet, &last.cache)));
@@ -109,13 +117,17 @@ pub(super) fn plan(
     let mut per_cluster = PerClusterPlan::new(fleet, computed.inputs(&common));
     let reduce = |name: &str, mut goal: BundleGoals| {
         let chart = computed.head.wanted.recipes.get(name).and_then(|recipe| recipe.chart());
-        let (clusters, desired) = (std::mem::take(&mut goal.per_cluster), by_digest(goal, &mut new_bodies));
+        let reads_edit = goal.reads_from.iter().any(|dependency| edited.names(dependency));
+        let (clusters, mut desired) = (std::mem::take(&mut goal.per_cluster), by_digest(goal, &mut new_bodies));
         per_cluster.add(name, &desired, &clusters);
+        if inherited.contains(name) && !reads_edit && desired.require_approval_if_changed(per_cluster.fleet(), name) {
+            gated.insert(name.to_owned());
+        }
         BundleUpdate::new(per_cluster.fleet(), name, &desired)
             .with_chart(fleet, chart)
             .with_other_charts(fleet, computed.other_charts(per_cluster.fleet(), name, &desired))
             .with_late_checks(fleet, clusters.has_late_checks)
-            .with_edit(fleet, edited.contains(name))
+            .with_edit(fleet, edited.contains(name) || reads_edit)
     };
     let mut goals = desired::goals_after(computed.inputs(&common), guard, last, reduce);
     let (fills, _) = per_cluster.finish(&mut goals);
@@ -124,6 +136,7 @@ pub(super) fn plan(
         hold_crowded(fleet, &computed.head.catalog, &mut goals);
     }
     let held_edits = goals.held.keys().filter(|name| edited.contains(name)).cloned().collect();
+    goals.defects.extend(inherited.settle(fleet, &computed.head.catalog, &goals, &gated));
     let cache = goals.take_cache();
     let still_sampled = before.iter().flat_map(|(last, ..)| last.sampled.intersection(&goals.unchanged));
     let sampled: BTreeSet<String> = still_sampled.chain(&goals.sampled).cloned().collect();
@@ -138,6 +151,7 @@ pub(super) fn plan(
         publish::add_removed_commits(publish, fleet, &computed.head.push.removed);
     }
     drop(common);
+    computed.inherited = inherited;
     (computed.sampled, computed.held_edits) = (sampled, held_edits);
     (computed.cache, computed.error_count, computed.awaits_rendering) = (cache, error_count, awaits_rendering);
     Ok(Planned::Goals { commands, missing, computed: Arc::new(computed) })

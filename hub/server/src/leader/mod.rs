@@ -9,6 +9,7 @@ mod edits;
 mod forward;
 mod goals;
 mod handle;
+mod inherited;
 mod lost_bodies;
 mod membership;
 mod metric_gates;

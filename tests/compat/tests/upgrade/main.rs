@@ -1,5 +1,6 @@
 //! `make test-upgrade`: a fleet of each earlier release is upgraded in the middle of a rollout.
 
+mod corrections;
 mod new_features;
 mod restored_hub;
 mod withdrawals;
@@ -55,6 +56,7 @@ upgrades!(from_6432e659, tests_compat::baseline::LEVEL_8);
 upgrades!(from_b72b2480, tests_compat::baseline::LEVEL_9);
 upgrades!(from_6e50d282, tests_compat::baseline::LEVEL_10);
 upgrades!(from_8944408a, tests_compat::baseline::LEVEL_11);
+upgrades!(from_444127f0, tests_compat::baseline::LEVEL_12);
 
 struct Upgrade {
     hub: Replicas,
