@@ -1,4 +1,4 @@
-# Builds and publishes a release from a tag such as v0.5.0. CONTRIBUTING.md has the steps.
+# Builds and publishes a release from a tag such as v0.6.0. CONTRIBUTING.md has the steps.
 name: Release
 
 on:

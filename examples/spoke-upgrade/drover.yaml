@@ -15,7 +15,7 @@ spec:
       chart: ./chart
       values:
         clusterVariable: true
-        image: {repository: registry.example.com/drover-spoke, tag: 0.5.0}
+        image: {repository: registry.example.com/drover-spoke, tag: 0.6.0}
   targets: [{selector: {}}]
 ---
 apiVersion: drover.dev/v1alpha1

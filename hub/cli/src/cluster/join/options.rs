@@ -11,7 +11,7 @@ const RELEASE_IMAGE: Option<&str> = option_env!("DROVER_RELEASE_SPOKE_IMAGE");
 #[derive(clap::Args)]
 #[command(next_help_heading = "Spoke options")]
 pub(super) struct SpokeOptions {
-    /// The spoke's image, such as registry.example.com/drover-spoke:0.5.0; without a tag, the version of this program
+    /// The spoke's image, such as registry.example.com/drover-spoke:0.6.0; without a tag, the version of this program
     #[arg(long, env = "DROVER_SPOKE_IMAGE", hide_env_values = true, value_parser = parse_image,
         default_value = RELEASE_IMAGE, required = RELEASE_IMAGE.is_none())]
     pub(super) image: String,
