@@ -38,6 +38,7 @@ mod input;
 mod inputs;
 mod kind_entries;
 mod kind_typos;
+pub mod kube_version;
 mod kustomization;
 mod label_typos;
 mod late_values;
@@ -80,18 +81,20 @@ pub use bundle_limit::DeployedBundles;
 pub use chart::read_chart_file;
 pub use combination::{Clusters, Combination};
 pub use exclusions::unused_patterns;
+pub use facts::used_facts;
 pub use forbidden::forbidden_objects;
 pub use goal_cache::{GoalCache, PreviousGoals};
 pub use goals::{BundleGoals, Goals, PairContent, PerCluster, VariantWithChecks, goals, goals_after};
 pub use helm_ignore::HelmIgnore;
 pub use input::{
-    Additions, AnsibleFile, Base, BrokenLink, Chart, Engine, Helm, Inflation, InputFile, Instance, LateValues, Patch,
-    PinnedCopy, Provider, Purpose, RENDERER_VERSION, RefusedValues, RenderInput, Subchart, Tools, Values,
+    Additions, AnsibleFile, Base, BrokenLink, Chart, Engine, Helm, Inflation, InputFile, Instance, KubeVersionSource,
+    LateValues, Patch, PinnedCopy, Provider, Purpose, RENDERER_VERSION, RefusedValues, RenderInput, Subchart, Tools,
+    Values,
 };
 pub use inputs::Inputs;
 pub use kind_entries::unmatched_kinds;
 pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_generator, is_ksops, read_kustomization};
-pub use late_values::{listed_name, sampled_note};
+pub use late_values::listed_name;
 pub use meta::{Contents, ObjectMeta, VariantMeta, playbook_identity};
 pub use no_effect::{unknown_labels, unused_policies};
 pub use override_digests::{OverrideDigest, changed_overrides};
@@ -100,6 +103,7 @@ pub use previous_plan::PreviousPlan;
 pub use recipe::{Recipe, RecipeOptions};
 pub use render_plan::RenderPlan;
 pub use renderings::{RenderFailure, Rendering, Renderings, Unrendered};
+pub use resolver::ASSUMED_PREFIX;
 pub use source_recipes::{RecipePasses, SourceRecipes, source_recipes};
 pub use touched::{CommitInputs, KnownClusters};
 pub use unlisted_variables::unlisted_variables;

@@ -32,8 +32,6 @@ pub const RENDERINGS_PER_BUNDLE_MAX: usize = 1_000;
 pub const LATE_VARIABLES_MAX: usize = 16;
 /// Refused samples of one rendering that hold only their clusters. Each costs another round of samples, and more hold the bundle.
 pub const LATE_REFUSALS_MAX: usize = 8;
-/// Different sets of late values of one bundle that the hub all checks unasked. Early binding affords as many renderings.
-pub const LATE_CHECKED_SETS_MAX: usize = RENDERINGS_PER_BUNDLE_MAX;
 /// Further renderings of a dependency that a chart tries for its CRDs, if the first fails.
 pub const PROVIDER_FALLBACKS_MAX: usize = 8;
 /// Concurrent renderings per source, not counting slow ones. Also limited to one per core.

@@ -24,8 +24,6 @@ pub const RENDER_POLL_MILLIS: u64 = 10;
 pub const CHART_CACHE_BYTES_MAX: u64 = 1 << 30;
 /// Renderings whose CRDs are cached for the charts that depend on them.
 pub const CRD_CACHE_ENTRIES_MAX: usize = 1_024;
-/// Different sets of late values of one bundle that a working tree has all checked without `--all-values`.
-pub const LATE_LINTED_SETS_MAX: usize = 100;
 /// Passed checks that are remembered in memory.
 pub const LATE_PASSED_CHECKS_MAX: usize = 20_000;
 /// The values of one ConfigMap or Secret, as the API server limits them.

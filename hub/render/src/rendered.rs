@@ -1,6 +1,6 @@
 //! The result of a successful rendering.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::desired::VariantMeta;
 use hub_desired::source::catalog::Defect;
@@ -25,10 +25,14 @@ pub(crate) type EncryptedValues = BTreeMap<String, Digest>;
 
 /// The values of one run of Helm, by the number of their placeholder.
 #[derive(Clone, Default)]
-pub struct GeneratedValues(pub(crate) Vec<String>);
+pub struct GeneratedValues {
+    pub(crate) texts: Vec<String>,
+    /// The attributes of its certificates, without those that are random.
+    pub(crate) certificate_attributes: BTreeSet<String>,
+}
 
 impl std::fmt::Debug for GeneratedValues {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} generated values", self.0.len())
+        write!(f, "{} generated values", self.texts.len())
     }
 }

@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_desired::desired::lock::{LOCK_FILE, Origin};
-use hub_desired::desired::{Provider, RenderInput, Tools};
+use hub_desired::desired::{Provider, RenderInput, Tools, kube_version};
 use proto_model::Digest;
 
 use crate::chart_cache::ChartCache;
 use crate::decryption::{Decryption, DecryptionKeys};
 use crate::engine::encrypted;
-use crate::engine::helm::version_of;
+use crate::engine::helm::{self, version_of};
 use crate::engine::input::{Files, Read, archive_path, verify_copy};
 use crate::error::{RenderError, at_file, hold_bundle, too_many_bytes};
 use crate::exec::{Programs, Runner};
 use crate::limits;
 use crate::rendered::Rendered;
 
-/// The default Kubernetes version for charts.
+/// The Kubernetes version that a chart is checked with, where no cluster has reported one.
 pub const KUBE_VERSION: &str = "1.33";
 
 #[derive(Clone, Debug)]
 pub struct Renderer {
-    /// The Kubernetes version for bundles that do not set one.
+    /// See [`KUBE_VERSION`].
     pub kube_version: String,
     pub programs: Arc<Programs>,
     pub charts: ChartCache,
@@ -43,9 +43,7 @@ pub enum Progress {
 /// The late values that are checked in a working tree, besides the samples.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum LateScope {
-    /// All of a bundle that has at most [`limits::LATE_LINTED_SETS_MAX`] sets.
     #[default]
-    SmallBundles,
     All,
     Cluster(String),
 }
@@ -132,6 +130,9 @@ impl Renderer {
         let render =
             |input: &RenderInput| encrypted::render(Runner::new(&self.programs, is_wanted, decryption), input, &read);
         verify_copy(input, &read).map_err(|defects| hold_bundle(input, defects))?;
+        if input.instance.is_none() && input.charts().any(|chart| helm::needs_cluster_version(input, chart, &read)) {
+            return Ok(Rendered { variant: kube_version::variant(), ..Rendered::default() });
+        }
         let rendered = render(input)?;
         crate::baseline::check(input, &rendered, render)?;
         crate::supplied::check(input, &rendered, render)?;

@@ -32,8 +32,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use hub_desired::desired::{
     BundleGoals, ClusterFacts, DeployedBundles, GoalCache, Goals, Inputs, Layers, PairContent, PreviousGoals, Recipe,
     RecipeOptions, RenderFailure, RenderInput, RenderPlan, Rendering, Renderings, Resolved, SharedDeclarations,
-    SourceRecipes, Tools, UnreadFiles, VariantMeta, forbidden_objects, goals_after, layers, source_recipes,
-    unknown_labels, unmatched_kinds, unused, unused_policies,
+    SourceRecipes, Tools, UnreadFiles, VariantMeta, forbidden_objects, goals_after, kube_version, layers,
+    source_recipes, unknown_labels, unmatched_kinds, unused, unused_policies,
 };
 use hub_desired::source::catalog::{Catalog, Defect, Guard, Parsed, full_name};
 use hub_desired::source::inventory::Inventory;
@@ -50,7 +50,7 @@ use crate::decryption::Decryption;
 use crate::error::RenderError;
 use crate::parallel::parallel_map;
 use crate::rendered::{EncryptedValues, Rendered};
-use crate::renderer::{Progress, Renderer};
+use crate::renderer::{LateScope, Progress, Renderer};
 pub use loader::Loader;
 pub use source_role::{FleetCluster, RoleError, SOURCE, SourceRole};
 pub use tree::TreeError;
@@ -60,8 +60,8 @@ fn recipe_options(renderer: &Renderer) -> RecipeOptions<'_> {
     RecipeOptions { kube_version: &renderer.kube_version, is_local: true, decryption_key: None }
 }
 
-fn input_key(input: &RenderInput) -> (String, Digest, bool) {
-    (input.bundle.clone(), input.digest, input.notes_version)
+fn input_key(input: &RenderInput) -> (String, Digest) {
+    (input.bundle.clone(), input.digest)
 }
 
 /// A working tree as the hub would read it. Its clusters are those declared in the root source, without the labels that
@@ -74,8 +74,10 @@ pub struct Worktree {
     clusters: Vec<ClusterFacts>,
     /// By the bundle's full name and the variant's digest.
     rendered: BTreeMap<String, BTreeMap<Digest, Arc<Rendered>>>,
-    /// The same by the bundle's full name, the input's digest and [`RenderInput::notes_version`].
-    by_input: BTreeMap<(String, Digest, bool), Arc<Rendered>>,
+    /// The same by the bundle's full name and the input's digest.
+    by_input: BTreeMap<(String, Digest), Arc<Rendered>>,
+    /// The full names of the bundles whose chart reads the Kubernetes version.
+    version_readers: BTreeSet<String>,
     tools: Tools,
     cache: GoalCache,
     /// By the bundle's full name and the file.
@@ -178,6 +180,7 @@ impl Worktree {
             clusters,
             rendered: BTreeMap::new(),
             by_input: BTreeMap::new(),
+            version_readers: BTreeSet::new(),
             tools: renderer.tools(),
             cache: GoalCache::default(),
             encrypted: BTreeMap::new(),
@@ -210,17 +213,27 @@ impl Worktree {
         let decryption =
             if self.role.lacks_key() { Decryption::Keys(&renderer.keys) } else { Decryption::Placeholders };
         let is_selected = |input: &RenderInput| only.is_none_or(|only| input.bundle == only);
-        let plan = self.with_inputs(&renderings, before, |inputs, last| {
+        let mut plan = self.with_inputs(&renderings, before, |inputs, last| {
             RenderPlan::after(inputs, last, |_, _| true, is_selected).0
         });
         let read = |path: &str| snapshot.read(path).cloned();
-        let mut inputs = plan.inputs();
-        for input in &mut inputs {
-            input.notes_version =
-                self.catalog.bundles.get(&input.bundle).is_some_and(|item| item.spec.kube_version().is_none());
-        }
-        self.defects.extend(late_notes::notes(&self.catalog, &inputs));
         let render = |input: &RenderInput| renderer.render_with(input, &read, &|| true, decryption);
+        let inputs = plan.inputs();
+        self.defects.extend(late_notes::notes(&self.catalog, &inputs));
+        self.render_inputs(&inputs, before, renderer, render, &mut renderings);
+        let versioned = plan.split_by_version(&self.clusters, |probe| renderings.reads_version(probe));
+        self.render_inputs(&versioned, before, renderer, render, &mut renderings);
+        renderings
+    }
+
+    fn render_inputs(
+        &mut self,
+        inputs: &[RenderInput],
+        before: Option<&Self>,
+        renderer: &Renderer,
+        render: impl Fn(&RenderInput) -> Result<Rendered, RenderError> + Sync + Copy,
+        renderings: &mut Renderings,
+    ) {
         let known = |input: &RenderInput| before?.by_input.get(&input_key(input)).cloned();
         let done = AtomicUsize::new(0);
         let mut results = parallel_map(inputs.len(), |index| {
@@ -229,13 +242,17 @@ impl Worktree {
             result
         });
         results.sort_by_key(|(index, _)| *index);
-        let checks = late_checks::LateChecks::new(&renderer.late_scope, &inputs);
-        self.defects.extend(checks.notes(&self.catalog));
+        let scope = &renderer.late_scope;
         for (input, (index, result)) in inputs.iter().zip(results) {
-            if self.role.isolates_failures {
-                self.settle_as_hub(input.clone(), result, &checks, render, &mut renderings);
+            if result.as_ref().is_ok_and(|rendered| rendered.variant == kube_version::variant()) {
+                self.version_readers.insert(input.bundle.clone());
+                renderings
+                    .done
+                    .insert(input.digest, Rendering { variant: kube_version::digest(), meta: Arc::default() });
+            } else if self.role.isolates_failures {
+                self.settle_as_hub(input.clone(), result, scope, render, renderings);
             } else {
-                match result.and_then(|shared| checks.run(input, &shared, render).map(|()| shared)) {
+                match result.and_then(|shared| late_checks::run(scope, input, &shared, render).map(|()| shared)) {
                     Ok(rendered) => drop(renderings.done.insert(input.digest, self.record(input, rendered))),
                     Err(error) => {
                         renderings.failed.insert(input.digest);
@@ -245,7 +262,6 @@ impl Worktree {
             }
             renderer.report(Progress::CheckingValues, index + 1, inputs.len());
         }
-        renderings
     }
 
     /// Stores a result, and those that the hub asks for next: the input without refused late values, and their checks.
@@ -254,7 +270,7 @@ impl Worktree {
         &mut self,
         mut input: RenderInput,
         mut result: Result<Arc<Rendered>, RenderError>,
-        checks: &late_checks::LateChecks<'_>,
+        scope: &LateScope,
         render: impl Fn(&RenderInput) -> Result<Rendered, RenderError> + Sync,
         renderings: &mut Renderings,
     ) {
@@ -265,7 +281,9 @@ impl Worktree {
         for _ in 0..=crate::limits::LATE_REFUSALS_MAX {
             let error = match result {
                 Ok(shared) => {
-                    checks.failures(&input, &shared, render).into_iter().for_each(|(check, error)| fail(check, error));
+                    late_checks::failures(scope, &input, &shared, render)
+                        .into_iter()
+                        .for_each(|(check, error)| fail(check, error));
                     renderings.done.insert(input.digest, self.record(&input, shared));
                     return;
                 }
@@ -366,6 +384,7 @@ impl Worktree {
         self.variable_notes(&mut defects);
         self.hiding_default_notes(&mut defects);
         self.host_notes(&mut defects);
+        defects.extend(self.version_notes());
         self.object_notes(&mut defects);
         self.check_sizes(&mut defects);
         for (full_path, item) in &self.catalog.bundles {

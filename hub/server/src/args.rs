@@ -164,7 +164,7 @@ pub struct Run {
     /// File containing an access token for the repository.
     #[arg(long, value_name = "FILE", conflicts_with = "credentials")]
     pub token_file: Option<PathBuf>,
-    /// Kubernetes version to render Helm charts for, unless the bundle sets one.
+    /// Kubernetes version to check a Helm chart with while it has no cluster.
     #[arg(long, value_name = "VERSION", default_value = hub_render::KUBE_VERSION)]
     pub kube_version: String,
     /// How often to poll the repository, such as `30s` or `5m` [default: 1s for a path, 1m for a URL].

@@ -1,6 +1,7 @@
 //! Marks the fields of an object that depend on values which the hub decrypted, and masks them for display.
 //!
-//! The marks are an annotation, so they travel with the object: to the body store, to the spoke and into the cluster.
+//! The marks are an annotation, so they travel with the object: to the body store, to the spoke and into the cluster. The
+//! fields with [generated] values are masked in the same way, by their own annotation.
 //!
 //! **Invariant:** a comparison hides the marked fields of both sides, because the older side may hold the same secret
 //! in another place.
@@ -12,6 +13,7 @@ use std::collections::BTreeSet;
 use serde_json::Value as Json;
 
 use crate::difference::{self, Field, MASK};
+use crate::generated;
 use crate::object::annotation;
 
 pub use redact::Redactor;
@@ -38,9 +40,54 @@ pub fn child(path: &str, step: &str) -> String {
     format!("{path}/{}", step.replace('~', "~0").replace('/', "~1"))
 }
 
-/// The paths that any of the manifests marks.
+/// The path for a JSON pointer. It has no list indexes, because webhooks add and reorder items.
+#[must_use]
+pub fn path_of(manifest: &Json, pointer: &str) -> String {
+    let (mut path, mut parent) = (String::new(), manifest);
+    for step in pointer.split('/').skip(1) {
+        let next = parent.pointer(&format!("/{step}")).unwrap_or(&Json::Null);
+        let name = next["name"].as_str().filter(|name| !name.contains("${")).unwrap_or(ANY_ITEM);
+        path = if parent.is_array() { child(&path, name) } else { format!("{path}/{step}") };
+        parent = next;
+    }
+    path
+}
+
+/// The paths to mask in any of the manifests: those with decrypted or generated values.
 #[must_use]
 pub fn paths(manifests: &[&Json]) -> BTreeSet<String> {
+    let mut paths = marked_paths(manifests);
+    for manifest in manifests {
+        for (pointer, length) in generated::exposed_values(manifest) {
+            paths.extend(generated_paths(manifest, &pointer, length));
+        }
+    }
+    paths
+}
+
+/// The hub records a generated value by list indexes. Others may have reordered the lists of a live object, so there it
+/// can be in any item that is long enough.
+fn generated_paths(manifest: &Json, pointer: &str, length: usize) -> Vec<String> {
+    let is_live = !manifest["metadata"]["uid"].is_null();
+    let is_index = |step: &str| !step.is_empty() && step.bytes().all(|byte| byte.is_ascii_digit());
+    let in_any_item =
+        Vec::from_iter(pointer.split('/').map(|step| if is_index(step) { ANY_ITEM } else { step })).join("/");
+    // A path must not spell out a generated name.
+    if pointer.ends_with("/name") {
+        return vec![in_any_item];
+    }
+    let mut paths = vec![path_of(manifest, pointer)];
+    if is_live {
+        let may_hold = |value: &Json| value.as_str().is_some_and(|text| text.len() >= length);
+        let candidates = select(manifest, &in_any_item).into_iter().filter(|(_, value)| may_hold(value));
+        paths.extend(candidates.map(|(other, _)| path_of(manifest, &other)));
+    }
+    paths
+}
+
+/// The paths that [`ANNOTATION`] lists in any of the manifests.
+#[must_use]
+pub fn marked_paths(manifests: &[&Json]) -> BTreeSet<String> {
     let texts = manifests.iter().filter_map(|manifest| annotation(manifest, ANNOTATION));
     let mut paths: BTreeSet<String> =
         texts.flat_map(|text| serde_json::from_str(text).unwrap_or_else(|_| vec![String::new()])).collect();
@@ -146,6 +193,26 @@ mod tests {
             [field("env[PASSWORD]/value", MASK, MASK), field("image", "web:1", "web:2")]
         );
         assert_eq!(fields(&before, &before), []);
+    }
+
+    #[test]
+    fn masks_generated_values_outside_secrets() {
+        let with = |password: &str| {
+            let env = json!([{"name": "DB", "value": format!("pg://{password}")}, {"name": "MODE", "value": "fast"}]);
+            let places = json!([["key", "/spec/containers/0/env/0/value", 5, 12]]).to_string();
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"annotations": {generated::GENERATED: places}},
+                   "spec": {"containers": [{"name": "web", "env": env}]}})
+        };
+        let (old, new) = (with("hunter2"), with("hunter3"));
+        assert_eq!(Vec::from_iter(paths(&[&old])), ["/spec/containers/web/env/DB/value"]);
+        let shown = format!("{:?} {:?}", fields(&old, &new), compare(&old, &new));
+        assert!(shown.contains(MASK) && !shown.contains("hunter"), "{shown}");
+        assert_eq!(Redactor::of(&old).map(|one| one.redact("denied hunter2")).as_deref(), Some("denied ***"));
+
+        let mut injected = old.clone();
+        injected["metadata"]["uid"] = "1".into();
+        injected["spec"]["containers"] = json!([{"name": "proxy"}, old["spec"]["containers"][0]]);
+        assert_eq!(Vec::from_iter(hidden_pointers(&injected, &Json::Null)), ["/spec/containers/1/env/0/value"]);
     }
 
     #[test]

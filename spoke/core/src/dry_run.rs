@@ -141,7 +141,7 @@ impl DryRun {
             return self.recreate(cluster, identity, manifest).await;
         }
         // Only an object that Drover itself has applied has marks for its secrets.
-        if decrypted::is_marked(body) || !live.managed.contains_key(&manager) {
+        if !decrypted::paths(&[body]).is_empty() || !live.managed.contains_key(&manager) {
             let of_copy = self.create_copy(cluster, identity, manifest).await.err();
             if of_copy.is_none_or(|of_copy| of_copy.message != failure.message) {
                 failure.message = withheld(&failure, "the live object may hold secrets");

@@ -9,7 +9,6 @@ use std::process::ExitCode;
 use anyhow::Result;
 use hub_desired::source::catalog::Defect;
 use hub_render::worktree::Worktree;
-use hub_render::{LateScope, Renderer};
 
 use crate::checkout::{RenderOptions, SourceOptions, describe_role, progress};
 use crate::output::table::{DisplayOptions, Tone};
@@ -20,9 +19,9 @@ pub struct Arguments {
     /// Directory to check; the one that the hub's source points to
     #[arg(default_value = ".")]
     path: PathBuf,
-    /// Check every set of late values, also in bundles that have more than 100
-    #[arg(long)]
-    all_values: bool,
+    /// Has no effect; scripts of earlier releases pass it
+    #[arg(long = "all-values", hide = true)]
+    _all_values: bool,
     #[command(flatten)]
     source_options: SourceOptions,
     #[command(flatten)]
@@ -34,8 +33,7 @@ pub struct Arguments {
 /// Prints defects and notes. Exits 1 if there is a defect.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let role = arguments.source_options.role()?;
-    let late_scope = if arguments.all_values { LateScope::All } else { LateScope::SmallBundles };
-    let renderer = Renderer { late_scope, ..progress::shown(arguments.render_options.renderer()) };
+    let renderer = progress::shown(arguments.render_options.renderer());
     let mut offline = Worktree::load(&arguments.path, &role, &renderer)?;
     let unverified = offline.verify_macs(&arguments.path, &user_keys::load());
     if unverified > 0 {

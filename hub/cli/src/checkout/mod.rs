@@ -24,7 +24,7 @@ use crate::output;
 /// Rendering options. A hub with the same options renders the same output.
 #[derive(clap::Args)]
 pub struct RenderOptions {
-    /// Kubernetes version to render charts for, unless the bundle sets one
+    /// Kubernetes version to assume for clusters whose version is unknown
     #[arg(long, value_name = "VERSION", default_value = KUBE_VERSION)]
     kube_version: String,
     /// Path to the Helm binary [default: helm in PATH]

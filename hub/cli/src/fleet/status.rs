@@ -5,7 +5,6 @@ use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use hub_desired::source::catalog::DefectReason;
 use proto_model::time::{describe_clock_skew, utc};
 use proto_wire::millis;
 use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus, Recovery, Severity, SourceDetails};
@@ -299,7 +298,7 @@ fn recovery_warning(recovery: &Recovery) -> String {
     )
 }
 
-/// One line for each fetch error, pending history rewrite, defect and sampled bundle.
+/// One line for each fetch error, pending history rewrite and defect.
 pub(super) fn source_warnings(source: &SourceDetails) -> String {
     let (name, rewind) = (&source.name, &source.rewind_commit);
     let mut text = String::new();
@@ -315,8 +314,7 @@ pub(super) fn source_warnings(source: &SourceDetails) -> String {
             if source.commit.is_empty() { "the accepted head" } else { short(&source.commit) },
         );
     }
-    for defect in source.defects.iter().filter(|defect| !defect.note || defect.reason == DefectReason::Sampled.as_str())
-    {
+    for defect in source.defects.iter().filter(|defect| !defect.note) {
         output::push_line(&mut text, &format!("source {name}: {}", describe_defect(defect)));
     }
     if source.defects_omitted > 0 {

@@ -12,7 +12,6 @@ use proto_model::Digest;
 use serde_json::json;
 
 use super::PerClusterPlan;
-use crate::limits::LATE_CHECKED_SETS_MAX;
 use crate::publish::{self, BundleUpdate, DesiredBundle, Head};
 use crate::state::Fleet;
 use crate::state::command::Command;
@@ -22,8 +21,6 @@ struct Hub {
     fleet: Fleet,
     renderings: Renderings,
     requested: Vec<RenderInput>,
-    checks_all: bool,
-    is_sampled: bool,
 }
 
 impl Hub {
@@ -37,7 +34,7 @@ impl Hub {
             verified: false,
         };
         assert!(fleet.try_command(&source));
-        Self { fleet, renderings: Renderings::default(), requested: Vec::new(), checks_all: false, is_sampled: false }
+        Self { fleet, renderings: Renderings::default(), requested: Vec::new() }
     }
 
     /// One cluster for each id.
@@ -67,7 +64,7 @@ impl Hub {
 
     /// Returns each cluster's goal.
     fn publish(&mut self) -> String {
-        let render = json!({"helm": {"values": {"id": "${cluster.labels.id}"}}, "checkAllValues": self.checks_all});
+        let render = json!({"helm": {"values": {"id": "${cluster.labels.id}"}}});
         let spec = json!({"path": "b", "targets": [{"selector": {}}], "variables": {"cluster": {"late": true}}, "render": render});
         let snapshot = snapshot(&[("drover.yaml", &bundle("b", &spec.to_string())), ("b/Chart.yaml", "name: b")]);
         let catalog = &catalog(&snapshot);
@@ -107,7 +104,6 @@ impl Hub {
         commands.extend(publish::publish_updates(&self.fleet, head));
         commands.iter().for_each(|command| assert!(self.fleet.try_command(command)));
         self.requested = goals.missing;
-        self.is_sampled = goals.sampled.contains("main/b");
         let Some(bundle) = self.fleet.bundles().get("main/b") else { return "held".into() };
         let word = |cluster: &u32| match self.fleet.delivery().goal_in(bundle.goals.latest_goal(), *cluster) {
             Goal::Run(_) => "run",
@@ -159,10 +155,8 @@ fn goals_from_before_the_upgrade_stay_until_they_are_checked() {
 }
 
 #[test]
-fn only_large_bundles_that_do_not_ask_are_sampled() {
-    for (extra, checks_all, is_sampled) in [(0, false, false), (1, false, true), (1, true, false)] {
-        let mut hub = Hub { checks_all, ..Hub::new(hub_desired::feature::LEVEL) };
-        hub.declare(0..LATE_CHECKED_SETS_MAX + extra).publish();
-        assert_eq!((hub.is_sampled, hub.requested.is_empty()), (is_sampled, is_sampled));
-    }
+fn a_large_bundle_waits_for_its_checks_too() {
+    let mut hub = Hub::new(hub_desired::feature::LEVEL);
+    assert_eq!(hub.declare(0..1_001).publish(), "held");
+    assert!(hub.requested.iter().any(RenderInput::is_late_check));
 }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value as Json};
 
 use super::collector::{InputCollector, PathKind};
 use super::early_binding::{self, ListedVariables, NeededVariable};
-use super::input::{Additions, Chart, Engine, Helm, Values};
+use super::input::{Additions, Chart, Engine, Helm, KubeVersionSource, Values};
 use super::lock::{LOCK_FILE, Lock, Origin};
 use super::patch::PatchBudget;
 use super::paths::{IN_SUBMODULE, globset, join};
@@ -16,7 +16,7 @@ use super::remote::Remotes;
 use super::settings::listed_variables;
 use super::{chart, kustomization};
 use crate::source::catalog::spec::{HelmSpec, Override, PathEntry};
-use crate::source::catalog::{Defect, DefectReason, directory};
+use crate::source::catalog::{CLUSTER_VERSION, Defect, DefectReason, directory};
 
 impl RecipeBuilder<'_> {
     pub(super) fn build(&self, settings: Settings) -> RecipeBuild {
@@ -31,8 +31,6 @@ impl RecipeBuilder<'_> {
         values_only.retain(|name, _| !settings.binds.contains_key(name));
         build.recipe = Recipe { bundle: item.full_name(), path, settings, values_only, ..Recipe::default() };
         build.recipe.decryption_key = self.rules.decryption_key.map(str::to_owned);
-        let follows_cluster = item.spec.kube_version() == Some(crate::source::catalog::CLUSTER_VERSION);
-        build.recipe.default_version = follows_cluster.then(|| self.rules.kube_version.to_owned());
         if item.spec.ansible().is_none() {
             let Some(stored) = self.resolve(&build.recipe.path.clone(), &mut build) else { return build };
             build.recipe.path = stored;
@@ -152,6 +150,14 @@ impl RecipeBuilder<'_> {
         })
     }
 
+    fn kube_version(&self) -> (String, KubeVersionSource) {
+        match self.item.spec.kube_version() {
+            None => (self.rules.kube_version.to_owned(), KubeVersionSource::Cluster),
+            Some(CLUSTER_VERSION) => (self.rules.kube_version.to_owned(), KubeVersionSource::GuardedCluster),
+            Some(version) => (version.to_owned(), KubeVersionSource::Fixed),
+        }
+    }
+
     /// Applies the bundle's settings and the hub's rules to the charts that the bundle's files name.
     fn configure(&self, mut additions: Additions, mut remotes: Remotes, build: &mut RecipeBuild) -> Additions {
         let render = self.item.spec.render.clone().unwrap_or_default();
@@ -170,7 +176,7 @@ impl RecipeBuilder<'_> {
         for helm in additions.inflations.iter_mut().map(|item| &mut item.helm) {
             helm.api_versions.extend(render.api_versions.iter().cloned());
             if helm.kube_version.is_empty() {
-                helm.kube_version = render.kube_version.as_deref().unwrap_or(self.rules.kube_version).into();
+                (helm.kube_version, helm.kube_version_source) = self.kube_version();
             }
         }
         let inflated = additions.inflations.iter_mut().map(|item| &mut item.helm.chart);
@@ -328,6 +334,7 @@ impl RecipeBuilder<'_> {
         }
         build.absorb(&mut reader);
         let render = self.item.spec.render.clone().unwrap_or_default();
+        let (kube_version, kube_version_source) = self.kube_version();
         let helm = Helm {
             chart,
             release: spec.release_name.clone().unwrap_or_else(|| self.item.name.clone()),
@@ -335,7 +342,8 @@ impl RecipeBuilder<'_> {
             values: if spec.values.is_empty() { Vec::new() } else { vec![Values::Plain(spec.values.clone())] },
             lookup: spec.lookup,
             skip_crds: spec.skip_crds,
-            kube_version: render.kube_version.unwrap_or_else(|| self.rules.kube_version.to_owned()),
+            kube_version,
+            kube_version_source,
             api_versions: render.api_versions,
             is_lookup_explicit: self.item.lines.contains_key(&field("lookup")),
             ..Helm::default()

@@ -3,7 +3,7 @@
 //! | Change | Clusters | Bundles |
 //! |---|---|---|
 //! | a cluster is added or removed; its labels, variables or reported values | that one | all |
-//! | its facts | that one | those that use a fact |
+//! | its facts | that one | those that use a fact or have a chart |
 //! | a value in a VariableSet | the set's members | those that list the variable |
 //! | a set's selector, or its place among the others | its members before and after | those that list one of its variables |
 
@@ -39,10 +39,15 @@ impl<'a> ClusterChanges<'a> {
     }
 
     /// The clusters in which one of these bundles may have other inputs.
-    pub(super) fn in_bundles<'b>(&self, bundles: impl Iterator<Item = &'b BundleSpec>) -> RoaringBitmap {
+    pub(super) fn in_bundles<'b>(
+        &self,
+        bundles: impl Iterator<Item = &'b BundleSpec>,
+        has_chart: bool,
+    ) -> RoaringBitmap {
         let by_bundle = bundles.flat_map(|bundle| {
             let by_variable = bundle.variables.keys().filter_map(|name| self.by_variable.get(&**name));
-            by_variable.chain(bundle.used_facts().next().map(|_| &self.with_other_facts))
+            let uses_facts = has_chart || bundle.used_facts().next().is_some();
+            by_variable.chain(uses_facts.then_some(&self.with_other_facts))
         });
         by_bundle.fold(self.clusters.clone(), |all, members| all | members)
     }

@@ -78,17 +78,15 @@ struct CombinationKey {
 
 /// The clusters of each engine input and list of overrides.
 type Groups = BTreeMap<(usize, Vec<usize>), RoaringBitmap>;
-/// A key, with the version for `kubeVersion: cluster`.
-type VersionedKey = (CombinationKey, Option<String>);
 /// The clusters of each rendering and of its baseline, if it has one.
-type Renderings = BTreeMap<(VersionedKey, Option<VersionedKey>), RoaringBitmap>;
+type Renderings = BTreeMap<(CombinationKey, Option<CombinationKey>), RoaringBitmap>;
 /// The name and the late values of each cluster, by its number.
 type LateByCluster = BTreeMap<u32, (String, Vec<String>)>;
 
 /// A bundle's clusters, by the rendering that they need. A cluster's place depends on no other cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Members {
-    by_key: BTreeMap<(VersionedKey, Option<VersionedKey>), SameRendering>,
+    by_key: BTreeMap<(CombinationKey, Option<CombinationKey>), SameRendering>,
     /// The targeted clusters that wait for no fact.
     ready: RoaringBitmap,
     /// The clusters that need no rendering for want of a value or a fact.
@@ -159,7 +157,7 @@ impl Recipe {
         let mut groups = self.groups(item, clusters, added);
         // Without a hub, an override that depends on an unknown fact is left out.
         if !layers.uses_examples() {
-            self.take_waiting(&item.spec, clusters, &mut groups, &mut members.failures);
+            take_waiting(&item.spec, clusters, &mut groups, &mut members.failures);
         }
         groups.values().for_each(|group| members.ready |= group);
         let groups = self.split_by_paths(item, &layers, clusters, groups, &mut members.failures);
@@ -183,7 +181,7 @@ impl Recipe {
                 by_key.entry(key).or_default().insert(cluster.number);
             }
         }
-        for (key, group) in self.split_by_facts(&item.spec, &layers, clusters, by_key) {
+        for (key, group) in split_by_facts(&item.spec, &layers, clusters, by_key) {
             let same = members.by_key.entry(key).or_default();
             same.late.extend(group.iter().filter_map(|number| late.remove(&number)));
             same.clusters |= group;
@@ -200,7 +198,7 @@ impl Recipe {
         members: &Members,
     ) -> Result<Vec<Combination>, Vec<Defect>> {
         let default_key = members.ready.is_empty().then(|| self.default_key(item)).flatten();
-        let default_key = default_key.map(|key| ((key, None), None));
+        let default_key = default_key.map(|key| (key, None));
         let count = members.by_key.len() + usize::from(default_key.is_some());
         if count > limits::RENDERINGS_PER_BUNDLE_MAX {
             let defect = item.defect("spec.variables", too_many_renderings(count));
@@ -211,9 +209,10 @@ impl Recipe {
         }
         let keys = members.by_key.clone().into_iter().chain(default_key.map(|key| (key, SameRendering::default())));
         let mut all = Vec::new();
-        for (((key, version), baseline), SameRendering { clusters, late }) in keys {
+        for ((key, baseline), SameRendering { clusters, late }) in keys {
             let mut names = late_values::names(&item.spec, &self.needs(&key.parts));
-            let mut input = self.versioned_input((key, version), baseline, tools);
+            let mut input = self.input(key, tools);
+            input.baseline = baseline.map(|key| Arc::new(self.input(key, tools)));
             names.retain(|name, _| !input.early.0.contains_key(name));
             if !names.is_empty() {
                 input.set_late(LateValues { names, clusters: late, ..LateValues::default() });
@@ -228,7 +227,6 @@ impl Recipe {
             provider.add_to(users, common, clusters, tools);
         }
         all.iter_mut().for_each(|entry| set_digests(&mut entry.input));
-        late_values::choose_check(&item.spec, all.iter_mut().map(|entry| &mut entry.input));
         late_values::cover(all.iter_mut().map(|entry| &mut entry.input));
         Ok(all)
     }
@@ -267,66 +265,6 @@ impl Recipe {
             }
         }
         split
-    }
-
-    /// Removes the clusters that wait for a fact.
-    fn take_waiting(&self, spec: &BundleSpec, clusters: Clusters<'_>, groups: &mut Groups, failures: &mut Failures) {
-        for ((engine_input, overrides), members) in groups.iter_mut().filter(|_| spec.used_facts().next().is_some()) {
-            let needs_version = self.follows_cluster(*engine_input, overrides);
-            for cluster in members.clone().into_iter().filter_map(|number| clusters.by_number.get(&number)) {
-                if let Some(reason) = facts::missing(spec, cluster, needs_version) {
-                    failures.await_report(cluster.number, reason);
-                    members.remove(cluster.number);
-                }
-            }
-        }
-        groups.retain(|_, members| !members.is_empty());
-    }
-
-    /// Splits each key by Kubernetes version and by baseline.
-    fn split_by_facts(
-        &self,
-        spec: &BundleSpec,
-        layers: &Layers<'_>,
-        clusters: Clusters<'_>,
-        by_key: BTreeMap<CombinationKey, RoaringBitmap>,
-    ) -> Renderings {
-        let (mut split, selects) = (Renderings::new(), spec.overrides.iter().any(|one| one.selector.uses_facts()));
-        for (key, members) in by_key {
-            let follows = self.follows_cluster(key.parts.engine_input, &key.parts.overrides);
-            if members.is_empty() || !(follows || selects) {
-                *split.entry(((key, None), None)).or_default() |= members;
-                continue;
-            }
-            let version = |cluster: &ClusterFacts| cluster.kube_version().filter(|_| follows).cloned();
-            for cluster in members.iter().filter_map(|number| clusters.by_number.get(&number).copied()) {
-                let (name, labels) = (cluster.name.clone(), cluster.labels.clone());
-                let plain = ClusterFacts { number: cluster.number, name, labels, ..ClusterFacts::default() };
-                let mut by_labels = key.clone();
-                let is_selected =
-                    |index: &usize| spec.overrides.get(*index).is_some_and(|one| plain.is_selected(&one.selector));
-                by_labels.parts.overrides.retain(is_selected);
-                by_labels.early.0.extend(needed_variables(layers, key.early.0.keys().map(String::as_str), &plain).0);
-                let own = (key.clone(), version(cluster));
-                let baseline = Some((by_labels, version(&plain))).filter(|one| *one != own);
-                split.entry((own, baseline)).or_default().insert(cluster.number);
-            }
-        }
-        split
-    }
-
-    fn versioned_input(
-        &self,
-        (key, version): VersionedKey,
-        baseline: Option<VersionedKey>,
-        tools: &Tools,
-    ) -> RenderInput {
-        let mut input = self.input(key, tools);
-        if let Some(version) = version.as_ref().or(self.default_version.as_ref()) {
-            input.set_cluster_version(version);
-        }
-        input.baseline = baseline.map(|key| Arc::new(self.versioned_input(key, None, tools)));
-        input
     }
 
     /// Groups clusters by engine input and by the overrides that affect their rendering.
@@ -429,7 +367,6 @@ impl Recipe {
             tools: tools.clone(),
             late: None,
             baseline: None,
-            notes_version: false,
             instance: None,
             additions,
             providers: Vec::new(),
@@ -477,6 +414,47 @@ impl ProviderRecipe {
             combination.input.providers.push(provider);
         }
     }
+}
+
+/// Removes the clusters that wait for a fact.
+fn take_waiting(spec: &BundleSpec, clusters: Clusters<'_>, groups: &mut Groups, failures: &mut Failures) {
+    for members in groups.values_mut().filter(|_| spec.used_facts().next().is_some()) {
+        for cluster in members.clone().into_iter().filter_map(|number| clusters.by_number.get(&number)) {
+            if let Some(reason) = facts::missing(spec, cluster) {
+                failures.await_report(cluster.number, reason);
+                members.remove(cluster.number);
+            }
+        }
+    }
+    groups.retain(|_, members| !members.is_empty());
+}
+
+/// Splits each key by its baseline.
+fn split_by_facts(
+    spec: &BundleSpec,
+    layers: &Layers<'_>,
+    clusters: Clusters<'_>,
+    by_key: BTreeMap<CombinationKey, RoaringBitmap>,
+) -> Renderings {
+    let (mut split, selects) = (Renderings::new(), spec.overrides.iter().any(|one| one.selector.uses_facts()));
+    for (key, members) in by_key {
+        if members.is_empty() || !selects {
+            *split.entry((key, None)).or_default() |= members;
+            continue;
+        }
+        for cluster in members.iter().filter_map(|number| clusters.by_number.get(&number).copied()) {
+            let (name, labels) = (cluster.name.clone(), cluster.labels.clone());
+            let plain = ClusterFacts { number: cluster.number, name, labels, ..ClusterFacts::default() };
+            let mut by_labels = key.clone();
+            let is_selected =
+                |index: &usize| spec.overrides.get(*index).is_some_and(|one| plain.is_selected(&one.selector));
+            by_labels.parts.overrides.retain(is_selected);
+            by_labels.early.0.extend(needed_variables(layers, key.early.0.keys().map(String::as_str), &plain).0);
+            let baseline = Some(by_labels).filter(|baseline| *baseline != key);
+            split.entry((key.clone(), baseline)).or_default().insert(cluster.number);
+        }
+    }
+    split
 }
 
 /// Splits the groups by the dependencies that select their clusters.
@@ -549,7 +527,6 @@ fn input_digest(input: &RenderInput) -> Digest {
     let RenderInput {
         digest: _,
         baseline: _,
-        notes_version: _,
         instance: _,
         bundle,
         path,

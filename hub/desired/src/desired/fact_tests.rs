@@ -30,6 +30,10 @@ fn describe(input: &RenderInput) -> String {
 
 /// The renderings of a chart that fails for 1.5, and each cluster's rendering or reason to wait.
 fn evaluate(spec: &str, clusters: &[ClusterFacts]) -> (Vec<Digest>, Vec<String>) {
+    evaluate_chart(true, spec, clusters)
+}
+
+fn evaluate_chart(reads_version: bool, spec: &str, clusters: &[ClusterFacts]) -> (Vec<Digest>, Vec<String>) {
     let declared = bundle("b", &format!("{{path: b, targets: [{{selector: {{}}}}], {spec}}}"));
     let snapshot = snapshot(&[("drover.yaml", &declared), ("b/Chart.yaml", "apiVersion: v2\nname: b\nversion: 1.0.0")]);
     let catalog = &catalog(&snapshot);
@@ -37,7 +41,13 @@ fn evaluate(spec: &str, clusters: &[ClusterFacts]) -> (Vec<Digest>, Vec<String>)
     let source_recipes = &source_recipes(catalog, &snapshot, "1.33".into());
     let (common, tools, none) = (&SharedDeclarations::of([catalog]), &Tools::default(), &Renderings::default());
     let inputs = Inputs { catalog, common, source_recipes, clusters, renderings: none, tools };
-    let (planned, mut renderings) = (RenderPlan::of(inputs, |_| true).inputs(), none.clone());
+    let (mut plan, mut renderings) = (RenderPlan::of(inputs, |_| true), none.clone());
+    let mut planned = plan.inputs();
+    if reads_version {
+        let answer = Rendering { variant: kube_version::digest(), meta: Arc::default() };
+        renderings.done.extend(planned.iter().map(|probe| (probe.digest, answer.clone())));
+        planned = plan.split_by_version(clusters, |probe| renderings.reads_version(probe));
+    }
     for input in &planned {
         if describe(input).starts_with("1.5") {
             renderings.failed.insert(input.digest);
@@ -69,7 +79,17 @@ fn three_versions_need_three_renderings_for_any_number_of_clusters() {
     assert_eq!(renderings.len(), 3);
     assert_eq!(renderings, evaluate(FOLLOWS, &clusters[..3]).0);
     assert!((0..).zip(contents).all(|(number, content)| content.starts_with(minor(number))));
-    assert_eq!(evaluate("", &clusters[..3]).1, ["1.33"; 3], "it is opt-in");
+    assert_eq!(evaluate("", &clusters[..3]).1, ["1.30", "1.32", "1.34"], "it is the default");
+}
+
+#[test]
+fn only_a_chart_that_reads_the_version_waits_for_it() {
+    let clusters =
+        [cluster(0, &[], &[(KUBERNETES, "1.30")]), cluster(1, &[], &[]), cluster(2, &[], &[(KUBERNETES, "1.5")])];
+    let unknown = "the cluster has not reported facts.drover.dev/kubernetes";
+    assert_eq!(evaluate("", &clusters).1, ["1.30", unknown, "rendering fails with the cluster's facts"]);
+    let (renderings, contents) = evaluate_chart(false, "", &clusters);
+    assert_eq!((renderings.len(), contents), (1, vec!["1.33".to_owned(); 3]));
 }
 
 #[test]
@@ -101,7 +121,10 @@ fn override_waits_for_a_fact_unless_labels_decide() {
         cluster(3, &[], &[]),
     ];
     let unknown = "the cluster has not reported facts.drover.dev/arch";
-    assert_eq!(evaluate(spec, &clusters).1, ["1.33 small extra, from 1.33 large", "1.33 large", unknown, "1.33 large"]);
+    assert_eq!(
+        evaluate_chart(false, spec, &clusters).1,
+        ["1.33 small extra, from 1.33 large", "1.33 large", unknown, "1.33 large"]
+    );
 }
 
 #[test]

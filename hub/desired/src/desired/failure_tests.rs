@@ -27,11 +27,9 @@ enum Route {
 fn render(route: Route, input: &RenderInput, renderings: &mut Renderings) {
     let is_bad = |id: &str| id.starts_with("bad");
     let mut late = input.late.iter().flat_map(|late| &late.clusters);
-    let refused = late.find(|(_, values)| is_bad(&values[0])).map(|(cluster, values)| RefusedValues {
-        cluster: cluster.clone(),
-        values: values.clone(),
-        is_mismatch: true,
-    });
+    let refused = late
+        .find(|(_, values)| is_bad(&values[0]))
+        .map(|(cluster, values)| RefusedValues { cluster: cluster.clone(), values: values.clone() });
     let instance = input.instance.as_ref().map(|instance| &*instance.cluster);
     if refused.is_some() || input.early.0.values().map(Value::text).chain(instance).any(is_bad) {
         let subject = refused.as_ref().map(|refused| format!(" for cluster {}", refused.cluster));
@@ -79,7 +77,6 @@ fn evaluate(route: Route, ids: &[&str], mode: fn(SharedDeclarations<'_>) -> Shar
         }
         for input in missing {
             assert!(!renderings.failed.iter().any(|failed| input.supersedes(failed)), "the hub would drop a result");
-            assert!(input.late.as_ref().is_none_or(|late| late.checks_all));
             render(route, &input, &mut renderings);
         }
     }

@@ -18,6 +18,7 @@ use roaring::{MultiOps as _, RoaringBitmap};
 use super::cluster_changes::ClusterChanges;
 use super::combination::{Clusters, Members};
 use super::inputs::Inputs;
+use super::providers::has_chart;
 use super::recipe::Recipe;
 use super::renderings::Rendering;
 use crate::source::catalog::spec::BundleSpec;
@@ -53,6 +54,8 @@ pub(super) struct Published {
     literals: BTreeSet<String>,
     /// Whether the goal may depend on the ConfigMaps and Secrets of other bundles.
     pub(super) reads_undeclared_configs: bool,
+    /// When one of the renderings is replaced although its input is the same.
+    renews_at_unix_secs: Option<i64>,
 }
 
 impl Published {
@@ -64,6 +67,8 @@ impl Published {
             published.literals.extend(literals.map(|literal| literal.name.clone()));
             published.reads_undeclared_configs |= !rendering.meta.undeclared_configs().is_empty();
         }
+        published.renews_at_unix_secs =
+            renderings.iter().filter_map(|(rendering, _)| rendering.meta.renews_at_unix_secs()).min();
         published.clusters |= published.by_variant.values().union();
         published
     }
@@ -137,10 +142,13 @@ impl<'a> CacheUpdate<'a> {
             return (CachedBundle { members: Arc::new(members), ..CachedBundle::default() }, false);
         };
         let providers = recipe.providers.iter().filter_map(|provider| Some(&provider.valid.as_ref()?.0.spec));
-        let changed = changes.in_bundles(providers.chain([&item.spec]));
+        let changed = changes.in_bundles(providers.chain([&item.spec]), has_chart(recipe));
         let mut bundle = known.clone();
+        let is_due = |at: i64| at <= now.renderings.renewed_at_unix_secs;
         bundle.published.take_if(|published| {
-            !self.has_same_rules || published.literals.iter().any(|name| changes.affects_variable(name))
+            !self.has_same_rules
+                || published.renews_at_unix_secs.is_some_and(is_due)
+                || published.literals.iter().any(|name| changes.affects_variable(name))
         });
         if !changed.is_empty() {
             let members = Arc::make_mut(&mut bundle.members);

@@ -59,8 +59,6 @@ pub struct Goals<B = BundleGoals> {
     pub defects: Vec<Defect>,
     /// The bundles that have goals although Git has errors for some of their clusters.
     pub partial: BTreeSet<String>,
-    /// The computed bundles of which the hub checks only a sample of the late values.
-    pub sampled: BTreeSet<String>,
     /// Inputs that are not rendered yet. Their bundles are held until they are.
     pub missing: Vec<RenderInput>,
     /// Bundles whose goals are unchanged since the last computation. They appear in no other field.
@@ -84,7 +82,6 @@ impl<B> Default for Goals<B> {
             rendering: BTreeSet::new(),
             defects: Vec::new(),
             partial: BTreeSet::new(),
-            sampled: BTreeSet::new(),
             missing: Vec::new(),
             unchanged: BTreeSet::new(),
             awaited: BTreeMap::new(),
@@ -124,7 +121,7 @@ pub struct BundleGoals {
     pub per_cluster: PerCluster,
 }
 
-/// The clusters of a bundle whose chart generates values, or whose late values are all checked.
+/// The clusters of a bundle whose chart generates values, or that has late values.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PerCluster {
     /// Their goals are pending.
@@ -401,9 +398,8 @@ impl BundleGoalsBuilder<'_> {
         let Inputs { common, renderings, tools, .. } = self.inputs;
         let name = &self.recipe.bundle;
         let combinations = self.recipe.combine(self.item, common, self.clusters, tools, &cached.members)?;
-        let lookup = Lookup { item: self.item, clusters: self.clusters, renderings };
+        let lookup = Lookup { item: self.item, clusters: self.clusters, renderings, common };
         let mut found = lookup.find(combinations, cached.members.failures.clone());
-        goals.sampled.extend(found.late_checks.has_sampled.then(|| name.clone()));
         let is_rendering = !found.missing.is_empty();
         goals.missing.append(&mut found.missing);
         if found.has_failed || is_rendering && found.failures.hold_bundle(common, true) {
@@ -459,7 +455,7 @@ impl BundleGoalsBuilder<'_> {
         dependencies: &Dependencies<'_>,
         hub_guard: &Guard,
     ) -> Result<(BundleGoals, Vec<Defect>), Vec<Defect>> {
-        let BundleRenderings { complete, mut templates, mut unrendered, late_checks, mut failures, .. } = found;
+        let BundleRenderings { complete, mut templates, mut unrendered, has_late_checks, mut failures, .. } = found;
         self.check_slips(complete.iter().chain(&templates))?;
         let mut contents = self.bind(&complete, dependencies, &mut failures)?;
         templates.iter_mut().for_each(|(_, clusters)| *clusters -= failures.clusters());
@@ -483,7 +479,7 @@ impl BundleGoalsBuilder<'_> {
         }
         let mut bundle = self.with_policy(contents, hub_guard)?;
         bundle.add_pending(templates, &generating, unrendered);
-        bundle.per_cluster.has_late_checks = late_checks.has_full;
+        bundle.per_cluster.has_late_checks = has_late_checks;
         Ok((bundle, failures.into_notes(self.inputs.common)))
     }
 

@@ -41,8 +41,6 @@ pub struct RenderInput {
     pub late: Option<LateValues>,
     /// Set if it depends on facts: the input without them, whose secrets it must have.
     pub baseline: Option<Arc<Self>>,
-    /// For `lint`: notes a chart that reads the Kubernetes version. Not part of `digest`.
-    pub notes_version: bool,
     /// The program versions that `digest` was computed with.
     pub tools: Tools,
     /// Set where this fills in the generated values of one cluster, or checks its late values.
@@ -91,8 +89,6 @@ pub struct LateValues {
     pub clusters: OrdMap<String, Vec<String>>,
     /// The input's digest without these values.
     pub shared: Digest,
-    /// Whether each set of values needs a [`Purpose::LateCheck`] of its own, besides the samples. Not part of a digest.
-    pub checks_all: bool,
 }
 
 /// The late values with which a shared rendering failed its check.
@@ -101,8 +97,6 @@ pub struct RefusedValues {
     /// The cluster that the defects name. Others can have the same values.
     pub cluster: String,
     pub values: Vec<String>,
-    /// Whether they render, but to other objects than binding gives.
-    pub is_mismatch: bool,
 }
 
 impl LateValues {
@@ -291,12 +285,23 @@ pub struct Helm {
     pub lookup: Lookup,
     /// `1.33` or `1.33.1`.
     pub kube_version: String,
+    pub kube_version_source: KubeVersionSource,
     /// API versions in addition to those that `kube_version` serves.
     pub api_versions: Vec<String>,
     /// Whether the bundle sets `lookup` itself, and so needs no note about it.
     pub is_lookup_explicit: bool,
     pub skip_crds: bool,
     pub skip_hooks: bool,
+}
+
+/// Whether the version of each cluster replaces [`Helm::kube_version`], in a chart that reads it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub enum KubeVersionSource {
+    #[default]
+    Fixed,
+    Cluster,
+    /// With `kubeVersion: cluster`: the version that a spoke reports must also change no secret.
+    GuardedCluster,
 }
 
 /// One layer of Helm values.
@@ -375,16 +380,14 @@ impl RenderInput {
     #[must_use]
     pub fn digest_for(&self, purpose: Purpose, cluster: &str) -> Digest {
         let shared = self.late.as_ref().map_or(self.digest, |late| late.shared);
+        // Clusters with equal values share a check. A changed value needs a new one, and may be in a certificate.
+        let values = self.late.iter().filter_map(|late| late.clusters.get(cluster)).flatten().map(String::as_bytes);
         let bundle = self.bundle.as_bytes();
         match purpose {
-            Purpose::GeneratedValues => Digest::of_parts([&b"instance"[..], &shared.0, bundle, cluster.as_bytes()]),
-            // Clusters with equal values share a check, and a changed value needs a new one.
-            Purpose::LateCheck => {
-                let values = self.late.iter().filter_map(|late| late.clusters.get(cluster)).flatten();
-                Digest::of_parts(
-                    [&b"late check"[..], &shared.0, bundle].into_iter().chain(values.map(String::as_bytes)),
-                )
+            Purpose::GeneratedValues => {
+                Digest::of_parts([&b"instance"[..], &shared.0, bundle, cluster.as_bytes()].into_iter().chain(values))
             }
+            Purpose::LateCheck => Digest::of_parts([&b"late check"[..], &shared.0, bundle].into_iter().chain(values)),
         }
     }
 
@@ -398,10 +401,6 @@ impl RenderInput {
     #[must_use]
     pub fn is_late_check(&self) -> bool {
         self.instance.as_ref().is_some_and(|instance| instance.purpose == Purpose::LateCheck)
-    }
-
-    pub(super) fn needs_late_checks(&self) -> bool {
-        self.late.as_ref().is_some_and(|late| late.checks_all)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Separates the variables marked `late: true` from those that split a bundle into renderings.
 //!
 //! **Invariant:** an input's digest covers the late values of all its clusters, so a cluster gets no goal before the
-//! renderer has seen its values. Nothing else depends on them: not the variant, the generated values or dependent charts.
+//! renderer has seen its values. Neither the variant nor dependent charts depend on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use proto_model::{Digest, Value, Variables};
 
 use super::early_binding::NeededVariable;
 use super::input::{LateValues, RefusedValues, RenderInput};
+use super::variables::ClusterFacts;
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
-use crate::source::catalog::{Catalog, Defect, DefectReason};
 
 /// The start of a digest that stays the same when only the late values change.
 const LINEAGE_BYTES: usize = 12;
@@ -55,30 +55,6 @@ pub(super) fn take(table: &mut Variables, names: &BTreeMap<String, Form>, suppli
 /// A sample that any change of case, truncation to a name's length, URL encoding or replaced punctuation alters.
 fn stand_in(name: &str) -> String {
     format!("Stand-in.for_a/secret+value@{}", &Digest::of(name.as_bytes()).to_string()[..48])
-}
-
-/// Decides between the full check and a sample, for all inputs of one bundle.
-pub(super) fn choose_check<'a>(spec: &BundleSpec, inputs: impl Iterator<Item = &'a mut RenderInput>) {
-    let all: Vec<&mut LateValues> = inputs.filter_map(|input| input.late.as_mut()).collect();
-    let sets = all.iter().flat_map(|late| {
-        let mut seen = BTreeSet::new();
-        late.clusters.values().filter(move |values| seen.insert(*values))
-    });
-    let checks_all = sets.take(limits::LATE_CHECKED_SETS_MAX + 1).count() <= limits::LATE_CHECKED_SETS_MAX
-        || spec.render.as_ref().is_some_and(|render| render.check_all_values);
-    all.into_iter().for_each(|late| late.checks_all = checks_all);
-}
-
-/// The note for a bundle in [`Goals::sampled`](super::Goals::sampled).
-#[must_use]
-pub fn sampled_note(catalog: &Catalog, bundle: &str) -> Option<Defect> {
-    let message = format!(
-        "the late values of bundle {bundle} are only sampled, because it has more than {} sets of them; to check each \
-         cluster before its turn, set spec.render.checkAllValues: true",
-        limits::LATE_CHECKED_SETS_MAX
-    );
-    let note = catalog.bundles.get(bundle)?.defect("spec.variables", message).as_note().with_held_bundle(bundle);
-    Some(Defect { reason: Some(DefectReason::Sampled), ..note })
 }
 
 /// Extends the digests of one bundle's inputs by their late values.
@@ -136,8 +112,6 @@ impl RenderInput {
         for name in &names {
             late.clusters.remove(name);
         }
-        // The program does more than copy some value, so a sample says too little about the others.
-        late.checks_all |= refused.is_mismatch;
         // The new input must not supersede the failed one, whose result leads to it.
         let lineage = Digest::of_parts([&self.digest.0[..LINEAGE_BYTES], &[0]]);
         self.digest = covering_digest(late, &lineage);
@@ -145,6 +119,30 @@ impl RenderInput {
             baseline.drop_late_values(refused);
         }
         names
+    }
+
+    /// Gives a changed copy of an input a digest of its own, which follows the late values in the same way.
+    pub(super) fn derive_digest(&mut self, change: &[u8]) {
+        let derived = |digest: &[u8]| Digest::of_parts([&b"derived"[..], digest, change]);
+        self.digest = match &mut self.late {
+            Some(late) => {
+                late.shared = derived(&late.shared.0);
+                covering_digest(late, &derived(&self.digest.0[..LINEAGE_BYTES]))
+            }
+            None => derived(&self.digest.0),
+        };
+    }
+
+    /// Leaves out the values of all other clusters.
+    pub(super) fn keep_late_values(&mut self, clusters: &[&ClusterFacts]) {
+        let Some(late) = &mut self.late else { return };
+        let values_of =
+            |cluster: &&ClusterFacts| Some((cluster.name.clone(), late.clusters.get(&cluster.name)?.clone()));
+        late.clusters = clusters.iter().filter_map(values_of).collect();
+        self.digest = covering_digest(late, &self.digest);
+        if let Some(baseline) = self.baseline.as_mut().map(Arc::make_mut) {
+            baseline.keep_late_values(clusters);
+        }
     }
 
     /// For a provider, whose CRDs cannot have late values.

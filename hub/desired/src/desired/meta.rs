@@ -8,7 +8,7 @@ use proto_model::annotations::Prune;
 use proto_model::ansible::file::Part;
 use proto_model::ansible::{self, Backend, Playbooks};
 use proto_model::bind::{self, BindError, Use};
-use proto_model::generated::{GENERATED, TEMPLATE};
+use proto_model::generated::{self, GENERATED};
 use proto_model::hook::{DELETE_HOOK_RULES, Hook};
 use proto_model::object::{InvalidObject, annotation, identity};
 use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
@@ -72,6 +72,10 @@ pub struct ObjectMeta {
     pub is_template: bool,
     /// Whether it depends on values that the hub decrypted.
     pub has_decrypted_values: bool,
+    /// Whether it has the generated values of a cluster.
+    pub has_generated_values: bool,
+    /// When its generated certificates are due for renewal.
+    pub renews_at_unix_secs: Option<i64>,
     pub has_upgrade_path: bool,
     /// Set for a CRD.
     pub crd: Option<Arc<Crd>>,
@@ -180,6 +184,12 @@ impl VariantMeta {
             .any(|reference| self.objects.iter().any(|object| reference.may_be(&object.identity) && is_plain(object)))
     }
 
+    /// When its generated certificates are due for renewal.
+    #[must_use]
+    pub fn renews_at_unix_secs(&self) -> Option<i64> {
+        self.objects.iter().filter_map(|object| object.renews_at_unix_secs).min()
+    }
+
     /// Whether names or namespaces depend on variables.
     #[must_use]
     pub fn binds_identities(&self) -> bool {
@@ -255,7 +265,7 @@ impl ObjectMeta {
         // Invalid annotations were already reported as defects of the rendering.
         let policy = ObjectPolicy::read_live(&manifest);
         let is_dormant_hook = Hook::of(&manifest).is_some_and(Hook::is_dormant);
-        let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
+        let is_template = generated::is_template(&manifest);
         let is_encrypted = manifest.get(encrypted::FILES_FIELD).is_some();
         let mut encrypted_vars = settings.ansible.iter().flat_map(|playbooks| &playbooks.encrypted_vars);
         let has_merge_keys = encrypted_vars.any(|path| manifest["path"] == **path)
@@ -280,6 +290,8 @@ impl ObjectMeta {
             has_merge_keys,
             is_template,
             has_decrypted_values,
+            has_generated_values: !is_template && annotation(&manifest, GENERATED).is_some(),
+            renews_at_unix_secs: generated::certificates(&manifest).renews_at_unix_secs(),
             has_upgrade_path: annotation(&manifest, upgrade_path::ANNOTATION).is_some(),
         })
     }

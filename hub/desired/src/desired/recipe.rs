@@ -27,8 +27,6 @@ pub struct Recipe {
     pub(super) values_only: ListedVariables,
     /// Its paths with variables.
     pub(super) choices: Vec<PathChoice>,
-    /// With `kubeVersion: cluster`, the hub's version, for renderings that have no cluster's.
-    pub(super) default_version: Option<String>,
     /// Without duplicates.
     pub(super) engine_inputs: Vec<EngineInput>,
     /// For each target, its index in `engine_inputs`.
@@ -206,7 +204,7 @@ pub(super) struct ProviderRecipe {
 /// The hub's settings for all bundles of a source.
 #[derive(Clone, Copy, Debug)]
 pub struct RecipeOptions<'a> {
-    /// The default Kubernetes version for charts.
+    /// The Kubernetes version for renderings that no cluster's version can change.
     pub kube_version: &'a str,
     /// Whether the root source is a local path. Its authors then already have access to this machine.
     pub is_local: bool,

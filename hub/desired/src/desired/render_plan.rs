@@ -8,6 +8,7 @@ use super::combination::{ClusterIndices, Combination};
 use super::goal_cache::{CacheUpdate, GoalCache, PreviousGoals};
 use super::input::{Purpose, RenderInput};
 use super::inputs::Inputs;
+use super::kube_version;
 use super::renderings::{Renderings, Unrendered};
 use super::variables::ClusterFacts;
 
@@ -51,7 +52,26 @@ impl RenderPlan {
         self.combinations.iter().map(|combination| combination.input.clone()).collect()
     }
 
-    /// The combinations whose chart generates values or whose late values are all checked, each with all its clusters.
+    /// Replaces the probes whose chart reads the Kubernetes version, and returns the inputs that take their place.
+    pub fn split_by_version(
+        &mut self,
+        all: &[ClusterFacts],
+        reads_version: impl Fn(&Digest) -> bool,
+    ) -> Vec<RenderInput> {
+        let mut inputs = Vec::new();
+        for combination in std::mem::take(&mut self.combinations) {
+            if reads_version(&combination.input.digest) {
+                let (parts, _) = kube_version::split(&combination, all.iter());
+                inputs.extend(parts.iter().map(|part| part.input.clone()));
+                self.combinations.extend(parts);
+            } else {
+                self.combinations.push(combination);
+            }
+        }
+        inputs
+    }
+
+    /// The combinations whose chart generates values or that have late values, each with all its clusters.
     #[must_use]
     pub fn per_cluster(&self, all: &[ClusterFacts], renderings: &Renderings) -> Vec<Unrendered> {
         let mut parts = Vec::new();
@@ -69,15 +89,15 @@ impl RenderPlan {
 
     /// The digests of the checks of late values. They are known before the shared rendering, and outlast a join.
     pub fn late_checks(&self) -> impl Iterator<Item = Digest> {
-        self.fully_checked().flat_map(|input| {
+        self.with_late_values().flat_map(|input| {
             let clusters = input.late.iter().flat_map(|late| late.clusters.keys());
             clusters.map(|cluster| input.digest_for(Purpose::LateCheck, cluster))
         })
     }
 
-    /// The inputs whose late values are all checked.
-    pub fn fully_checked(&self) -> impl Iterator<Item = &RenderInput> {
-        self.combinations.iter().map(|combination| &combination.input).filter(|input| input.needs_late_checks())
+    /// The inputs that have late values.
+    pub fn with_late_values(&self) -> impl Iterator<Item = &RenderInput> {
+        self.combinations.iter().map(|combination| &combination.input).filter(|input| input.late.is_some())
     }
 
     /// The numbers of a bundle's clusters.

@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::Digest;
+use proto_model::profile::KUBERNETES;
 use roaring::RoaringBitmap;
 
 use super::combination::{Clusters, Combination};
 use super::failures::Failures;
 use super::input::{Purpose, RefusedValues, RenderInput};
 use super::meta::VariantMeta;
+use super::variables::SharedDeclarations;
+use super::{facts, kube_version};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect, DefectReason};
@@ -38,12 +41,27 @@ pub struct Renderings {
     pub causes: BTreeMap<Digest, Arc<RenderFailure>>,
     /// For `lint` and `plan`: goals keep the placeholders of generated values, and the caller checks late values.
     pub is_preview: bool,
+    /// `done` has no earlier result whose certificates were due for renewal at this time.
+    pub renewed_at_unix_secs: i64,
 }
 
 impl Renderings {
+    /// Whether the input is a probe whose chart needs a rendering for each version.
+    #[must_use]
+    pub fn reads_version(&self, input: &Digest) -> bool {
+        self.done.get(input).is_some_and(|rendering| rendering.variant == kube_version::digest())
+    }
+
+    /// When the next generated certificate is due.
+    #[must_use]
+    pub fn next_renewal_unix_secs(&self) -> Option<i64> {
+        let all = self.done.values().filter_map(|rendering| rendering.meta.renews_at_unix_secs());
+        all.filter(|at| *at > self.renewed_at_unix_secs).min()
+    }
+
     /// The renderings that each cluster needs after the shared one.
     pub(super) fn purposes(&self, input: &RenderInput, shared: &Rendering) -> Vec<Purpose> {
-        let check = input.needs_late_checks().then_some(Purpose::LateCheck);
+        let check = input.late.is_some().then_some(Purpose::LateCheck);
         let generation = shared.meta.is_template().then_some(Purpose::GeneratedValues);
         check.into_iter().chain(generation).filter(|_| !self.is_preview).collect()
     }
@@ -67,13 +85,6 @@ impl Unrendered {
     }
 }
 
-/// How the hub checks a bundle's late values.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct LateChecks {
-    pub(super) has_full: bool,
-    pub(super) has_sampled: bool,
-}
-
 /// The renderings of one bundle, each with its clusters.
 #[derive(Default)]
 pub(super) struct BundleRenderings<'a> {
@@ -84,7 +95,7 @@ pub(super) struct BundleRenderings<'a> {
     pub(super) missing: Vec<RenderInput>,
     /// Whether a rendering failed in a way that belongs to no cluster.
     pub(super) has_failed: bool,
-    pub(super) late_checks: LateChecks,
+    pub(super) has_late_checks: bool,
     pub(super) failures: Failures,
 }
 
@@ -93,26 +104,52 @@ pub(super) struct Lookup<'a> {
     pub(super) item: &'a Declared<BundleSpec>,
     pub(super) clusters: Clusters<'a>,
     pub(super) renderings: &'a Renderings,
+    pub(super) common: &'a SharedDeclarations<'a>,
 }
 
 impl<'a> Lookup<'a> {
     pub(super) fn find(&self, combinations: Vec<Combination>, failures: Failures) -> BundleRenderings<'a> {
         let mut found = BundleRenderings { failures, ..BundleRenderings::default() };
         for combination in combinations {
-            let Some(Combination { input, clusters }) = self.without_refused(combination, &mut found) else { continue };
-            found.late_checks.has_full |= input.needs_late_checks();
-            found.late_checks.has_sampled |= input.late.is_some() && !input.needs_late_checks();
-            match self.renderings.done.get(&input.digest) {
-                None if self.renderings.failed.contains(&input.digest) => self.fail(&input, &clusters, &mut found),
-                None => found.missing.push(input),
-                Some(shared) if self.renderings.purposes(&input, shared).is_empty() => {
-                    let passed = self.without_failed_checks(&input, clusters, &mut found);
-                    found.complete.push((shared, passed));
-                }
-                Some(template) => self.add_instances(Combination { input, clusters }, template, &mut found),
+            if !self.renderings.reads_version(&combination.input.digest) {
+                self.add(combination, false, &mut found);
+                continue;
             }
+            let parts = self.by_version(&combination, &mut found);
+            let has_rendered = parts.iter().any(|part| self.renderings.done.contains_key(&part.input.digest));
+            parts.into_iter().for_each(|part| self.add(part, has_rendered, &mut found));
         }
         found
+    }
+
+    /// Splits a probe, and withholds the clusters whose version is unknown.
+    fn by_version(&self, probe: &Combination, found: &mut BundleRenderings<'a>) -> Vec<Combination> {
+        let members = probe.clusters.iter().filter_map(|number| self.clusters.by_number.get(&number).copied());
+        let (parts, waiting) = kube_version::split(probe, members);
+        if !waiting.is_empty() && !self.common.has_withheld_goals() {
+            let message = "the chart reads the Kubernetes version, which clusters cannot report until all hub replicas \
+                           are upgraded; upgrade them, or set render.kubeVersion to a version";
+            found.failures.defects.push(self.item.defect("spec.render", message));
+        }
+        for cluster in waiting {
+            found.failures.await_report(cluster.number, facts::unknown(KUBERNETES, cluster));
+        }
+        parts
+    }
+
+    /// `has_rendered`: the same input renders for another Kubernetes version.
+    fn add(&self, combination: Combination, has_rendered: bool, found: &mut BundleRenderings<'a>) {
+        let Some(Combination { input, clusters }) = self.without_refused(combination, found) else { return };
+        found.has_late_checks |= input.late.is_some();
+        match self.renderings.done.get(&input.digest) {
+            None if self.renderings.failed.contains(&input.digest) => self.fail(&input, &clusters, has_rendered, found),
+            None => found.missing.push(input),
+            Some(shared) if self.renderings.purposes(&input, shared).is_empty() => {
+                let passed = self.without_failed_checks(&input, clusters, found);
+                found.complete.push((shared, passed));
+            }
+            Some(template) => self.add_instances(Combination { input, clusters }, template, found),
+        }
     }
 
     /// Withholds the clusters whose late values the renderer refused. The others get a new input, which is checked anew.
@@ -188,10 +225,16 @@ impl<'a> Lookup<'a> {
         found.templates.push((template, clusters));
     }
 
-    fn fail(&self, input: &RenderInput, clusters: &RoaringBitmap, found: &mut BundleRenderings<'a>) {
+    fn fail(
+        &self,
+        input: &RenderInput,
+        clusters: &RoaringBitmap,
+        has_rendered: bool,
+        found: &mut BundleRenderings<'a>,
+    ) {
         let cause = self.renderings.causes.get(&input.digest);
-        // A spoke's value may also make the program run out of time, which has no cause here.
-        if input.depends_on_spoke() && !self.renderings.is_preview {
+        // A spoke's value or version may also make the program run out of time, which has no cause here.
+        if (input.depends_on_spoke() || has_rendered && cause.is_none()) && !self.renderings.is_preview {
             let reason = reported_reason(input);
             let defect = self.item.defect("spec.render", &reason).with_reason(DefectReason::RenderFailed);
             found.failures.defects.push(defect);
@@ -212,7 +255,7 @@ impl BundleRenderings<'_> {
         });
         let mut failures = self.failures.clone();
         failures.retain(scope);
-        Self { complete, templates, failures, late_checks: self.late_checks, ..Self::default() }
+        Self { complete, templates, failures, has_late_checks: self.has_late_checks, ..Self::default() }
     }
 
     fn fail(&mut self, cause: Option<&Arc<RenderFailure>>, clusters: &RoaringBitmap) {
@@ -237,7 +280,7 @@ fn reason(cause: &RenderFailure) -> String {
 /// The reason for an input that has values or facts from the cluster.
 fn reported_reason(input: &RenderInput) -> String {
     let values = input.supplied.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-    let facts = input.baseline.as_ref().map(|_| "facts".to_owned());
+    let facts = (input.baseline.is_some() || values.is_empty()).then(|| "facts".to_owned());
     let parts = [facts, (!values.is_empty()).then(|| format!("value of {values}"))];
     format!(
         "rendering fails with the cluster's {}; the notes in `drover get sources -o json` have the cause",

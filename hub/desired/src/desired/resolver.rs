@@ -169,10 +169,13 @@ fn missing(name: &str, admitted: Admitted<'_>, cluster: &ClusterFacts) -> String
     )
 }
 
+/// The start of the text that a check without a hub assumes for a value from a cluster.
+pub const ASSUMED_PREFIX: &str = "from-cluster-";
+
 fn placeholder(need: &Need<'_>) -> Value {
     Value::Text(match need.form {
         Form::Int => "1".into(),
         Form::Bool => "true".into(),
-        Form::Text | Form::Json => format!("from-cluster-{}", need.name.to_lowercase().replace(['_', '.'], "-")),
+        Form::Text | Form::Json => format!("{ASSUMED_PREFIX}{}", need.name.to_lowercase().replace(['_', '.'], "-")),
     })
 }

@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use proto_model::Digest;
 use proto_model::bind::CLUSTER;
+use proto_model::profile::KUBERNETES;
 
 use super::health;
 use super::input::Patch;
 use super::meta::VariantMeta;
 use super::paths::below;
+use super::providers::has_chart;
 use super::recipe::{OverrideInput, Recipe};
 use super::source_recipes::SourceRecipes;
 use crate::sorted::aligned;
@@ -67,6 +69,7 @@ impl CommitInputs {
         rendered: &[(String, Arc<VariantMeta>)],
     ) -> BTreeSet<String> {
         let clusters = self.changed_clusters(parent, fleet);
+        let has_other_version = clusters.iter().any(|(old, new)| old.0.get(KUBERNETES) != new.0.get(KUBERNETES));
         let is_touched = |name: &&String| {
             let (Some(old), Some(new)) = (parent.catalog.bundles.get(*name), self.catalog.bundles.get(*name)) else {
                 return true;
@@ -80,6 +83,7 @@ impl CommitInputs {
                 || old.spec != new.spec
                 || parent.variable_sets(&new.spec) != sets
                 || clusters.iter().any(|(before, after)| tells_apart(&new.spec, &sets, before, after))
+                || has_other_version && self.recipes.recipes.get(*name).is_some_and(|recipe| has_chart(recipe))
         };
         let names = self.possibly_touched(parent);
         let checks = [self.checks_missing_in(parent), parent.checks_missing_in(self)].concat();

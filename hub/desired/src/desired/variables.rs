@@ -137,6 +137,10 @@ impl<'a> SharedDeclarations<'a> {
         Self { lacks_withheld_goals: level < Feature::SuppliedVariables.level(), ..self }
     }
 
+    pub(super) fn has_withheld_goals(&self) -> bool {
+        !self.lacks_withheld_goals
+    }
+
     /// Whether an error in Git can hold only the clusters that it hits.
     pub(super) fn isolates_failures(&self) -> bool {
         !self.holds_bundles && !self.lacks_withheld_goals

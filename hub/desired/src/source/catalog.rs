@@ -176,7 +176,7 @@ proto_model::status_enum! {
         NotPinned,
         /// Helm or Kustomize is missing or cannot run.
         ToolUnavailable,
-        /// A note: only a sample of the bundle's late values is checked. From level 10.
+        /// Only in the notes that hubs before 0.6.0 have stored.
         Sampled,
     }
 }

@@ -63,7 +63,7 @@ pub(super) const SECTIONS: &[Section] = &[
             Row {
                 settings: "source.helm.{values,valuesObject,releaseName,skipCrds,kubeVersion,apiVersions}",
                 becomes: "`render`",
-                commit: "Argo CD gives a chart the cluster's version and APIs by default; Drover gives it those in \
+                commit: "Argo CD gives a chart the cluster's APIs by default; Drover gives it those in \
                     `render`",
                 drift: NO_EFFECT,
             },

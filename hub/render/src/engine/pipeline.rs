@@ -61,7 +61,9 @@ pub(super) fn run(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Re
         return Ok(Rendered::default());
     }
     super::encrypted_secrets::attach(input, read, &mut objects, &mut defects);
-    Ok(Rendered { generated, ..manifests::finish(input, objects, defects, notes)? })
+    let mut rendered = Rendered { generated, ..manifests::finish(input, objects, defects, notes)? };
+    crate::generated::record_certificates(input, &mut rendered)?;
+    Ok(rendered)
 }
 
 pub(super) fn output(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Result<Output, RenderError> {

@@ -3,21 +3,18 @@
 //! Each filled object records in an annotation where its values are, so the next release can read them back from the variant. That
 //! annotation and the inputs of [`Hole::key`] are a stored format: changing them would give every cluster new values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use hub_desired::desired::{RenderInput, VariantMeta};
-use proto_model::generated::{GENERATED, KEEP_DATA};
+use proto_model::generated::{self, Certificates, GENERATED, KEEP_DATA, Location};
 use proto_model::{Digest, Object, object};
 use serde_json::{Value as Json, json};
 
-use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, child_pointer};
+use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, child_pointer, renewal};
 use crate::error::{RenderError, at_file, hold_bundle};
 use crate::manifest::validate::CERTIFICATE_REVISION;
 use crate::rendered::{GeneratedValues, Rendered};
-
-/// In the annotation: the key of a value, the pointer of its field, and its byte range in the field's decoded text.
-type Location = (String, String, usize, usize);
 
 /// A placeholder in a field.
 struct Hole {
@@ -36,11 +33,12 @@ struct Field {
 }
 
 /// Builds the variant of one cluster. `previous` holds the objects of its earlier variants, the most authoritative
-/// first. `generate` runs Helm, and is called only if they lack a value.
+/// first. `generate` runs Helm, and is called only if they lack a value, or if their certificates may be outdated.
 pub fn instantiate(
     input: &RenderInput,
     template: &[Object],
     previous: &[Object],
+    now_unix_secs: i64,
     generate: impl FnOnce() -> Result<GeneratedValues, RenderError>,
 ) -> Result<Rendered, RenderError> {
     let defect = |message: String| RenderError::from(hold_bundle(input, vec![at_file(&input.path, message)]));
@@ -50,17 +48,25 @@ pub fn instantiate(
         marked.map(|(index, entry)| (index, fields(&entry), entry)).collect();
 
     let holes: Vec<&Hole> = marked.iter().flat_map(|(_, fields, _)| fields).flat_map(|field| &field.holes).collect();
+    let annotations: BTreeSet<&str> =
+        marked.iter().filter_map(|(.., manifest)| object::annotation(manifest, GENERATED)).collect();
     let mut values = kept_values(&holes, previous);
-    if holes.iter().any(|hole| !values.contains_key(&hole.number)) {
-        let GeneratedValues(fresh) = generate()?;
-        for hole in holes {
-            let message =
-                "the chart generates a different number of values each time; set them explicitly in its values";
-            let value = fresh.get(hole.number).ok_or_else(|| defect(message.into()))?;
-            values.entry(hole.number).or_insert_with(|| value.clone());
+    let mut certificates = certificates_in(&values);
+    let is_complete = holes.iter().all(|hole| values.contains_key(&hole.number));
+    if !is_complete || !renewal::is_current(&certificates, &annotations, now_unix_secs) {
+        let GeneratedValues { texts, certificate_attributes } = generate()?;
+        let message = "the chart generates a different number of values each time; set them explicitly in its values";
+        let fresh = holes.iter().map(|hole| Some((hole.number, texts.get(hole.number)?.clone())));
+        let mut fresh: BTreeMap<usize, String> = fresh.collect::<Option<_>>().ok_or_else(|| defect(message.into()))?;
+        let issued = certificates_in(&fresh);
+        if renewal::replaces(&issued, &certificate_attributes, &certificates, now_unix_secs) {
+            values.retain(|number, _| !issued.numbers.contains(number) && !certificates.numbers.contains(number));
+            certificates = issued;
         }
+        fresh.append(&mut values);
+        values = fresh;
     }
-    marked.iter_mut().for_each(|(_, fields, manifest)| fill(manifest, fields, &values));
+    marked.iter_mut().for_each(|(_, fields, manifest)| fill(manifest, fields, &values, &certificates));
 
     let data = marked.iter().flat_map(|(.., manifest)| ["data", "stringData"].map(|key| manifest.get(key).cloned()));
     // Short enough for a label.
@@ -78,29 +84,42 @@ pub fn instantiate(
     Ok(Rendered { variant, objects, meta, ..Rendered::default() })
 }
 
-/// The values that earlier variants have, by number. Certificates sign each other, so they are kept only if all of them are there.
+/// Adds the attributes of a template's certificates to the objects that have any, so that a plan shows their change.
+pub(crate) fn record_certificates(input: &RenderInput, template: &mut Rendered) -> Result<(), RenderError> {
+    let GeneratedValues { texts, certificate_attributes } = &template.generated;
+    if certificate_attributes.is_empty() {
+        return Ok(());
+    }
+    let defect = |message: String| RenderError::from(hold_bundle(input, vec![at_file(&input.path, message)]));
+    let numbers = Certificates::among(texts.iter().enumerate()).numbers;
+    for (object, _) in template.objects.iter_mut().zip(&template.meta.objects).filter(|(_, meta)| meta.is_template) {
+        let mut manifest = object.manifest();
+        if fields(&manifest).iter().flat_map(|field| &field.holes).any(|hole| numbers.contains(&hole.number)) {
+            manifest["metadata"]["annotations"][GENERATED] = renewal::annotation(certificate_attributes).into();
+            *object = Object::new(&manifest).map_err(|bad| defect(format!("an object with generated values {bad}")))?;
+        }
+    }
+    template.meta = VariantMeta::of(&input.settings, &template.objects).map_err(|error| defect(error.to_string()))?;
+    template.variant = template.meta.variant(&input.settings, Vec::new());
+    Ok(())
+}
+
+fn certificates_in(values: &BTreeMap<usize, String>) -> Certificates {
+    Certificates::among(values.iter().map(|(number, text)| (*number, text)))
+}
+
+/// The values that earlier variants have, by number.
 fn kept_values(holes: &[&Hole], previous: &[Object]) -> BTreeMap<usize, String> {
     let mut stored = BTreeMap::new();
     for manifest in previous.iter().map(Object::manifest) {
-        let locations = object::annotation(&manifest, GENERATED).and_then(|text| serde_json::from_str(text).ok());
-        let locations: Vec<Location> = locations.unwrap_or_default();
-        for (key, pointer, start, end) in locations {
-            let text = manifest.pointer(&pointer).and_then(Json::as_str).unwrap_or_default();
-            if let Some(value) = Text::read(kind(&manifest), &pointer, text).plain.get(start..end) {
-                stored.entry(key).or_insert_with(|| value.to_owned());
-            }
+        for (key, value) in generated::values(&manifest) {
+            stored.entry(key).or_insert(value);
         }
     }
-    let kept = holes.iter().rev().filter_map(|hole| Some((hole.number, stored.get(&hole.key)?.clone())));
-    let mut values: BTreeMap<usize, String> = kept.collect();
-    let certificates: Vec<usize> = holes.iter().filter(|hole| hole.is_certificate).map(|hole| hole.number).collect();
-    if !certificates.iter().all(|number| values.contains_key(number)) {
-        values.retain(|number, _| !certificates.contains(number));
-    }
-    values
+    holes.iter().rev().filter_map(|hole| Some((hole.number, stored.get(&hole.key)?.clone()))).collect()
 }
 
-fn fill(manifest: &mut Json, fields: &[Field], values: &BTreeMap<usize, String>) {
+fn fill(manifest: &mut Json, fields: &[Field], values: &BTreeMap<usize, String>, certificates: &Certificates) {
     let (mut locations, mut keep): (Vec<Location>, Vec<&str>) = Default::default();
     for Field { pointer, text, holes } in fields {
         let (mut filled, mut copied) = (String::new(), 0);
@@ -110,7 +129,9 @@ fn fill(manifest: &mut Json, fields: &[Field], values: &BTreeMap<usize, String>)
             locations.push((hole.key.clone(), pointer.clone(), filled.len(), filled.len() + value.len()));
             filled.push_str(value);
             copied = hole.range.end;
-            if kind(manifest) == "Secret" && !hole.is_certificate && hole.range.len() == text.plain.trim().len() {
+            // A spoke would keep the live key of a renewed certificate.
+            let is_renewed = hole.is_certificate || certificates.numbers.contains(&hole.number);
+            if kind(manifest) == "Secret" && !is_renewed && hole.range.len() == text.plain.trim().len() {
                 keep.extend(pointer.strip_prefix("/data/").or_else(|| pointer.strip_prefix("/stringData/")));
             }
         }

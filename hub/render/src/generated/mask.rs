@@ -12,7 +12,7 @@
 use hub_desired::source::catalog::Defect;
 use hub_desired::source::yaml::{Data, Node};
 use proto_model::ObjectPolicy;
-use proto_model::generated::{GENERATED, TEMPLATE};
+use proto_model::generated::{Certificates, GENERATED, TEMPLATE};
 use proto_model::hook::Hook;
 use serde_json::Value as Json;
 
@@ -41,7 +41,7 @@ pub(crate) fn mask(
     values: &mut GeneratedValues,
 ) -> Result<Vec<Defect>, Defect> {
     let differences = compare(first, second)?;
-    let mut found = FoundValues(values.0.drain(..).map(|value| (value, String::new())).collect());
+    let mut found = FoundValues(values.texts.drain(..).map(|value| (value, String::new())).collect());
     let mut notes = std::collections::BTreeMap::new();
     // Whole values first, so that they are recognised inside other text whatever characters they contain.
     for current in differences.iter().filter(|current| !current.is_checksum() && current.is_whole()) {
@@ -60,16 +60,26 @@ pub(crate) fn mask(
         }
         hooks::set(&mut object.node, &["metadata", "annotations"], GENERATED, TEMPLATE);
         if !current.is_checksum() {
-            let expiry =
-                if is_beside_certificate { "; certificates are not renewed, see docs/guides/helm.md" } else { "" };
+            let renewal = if is_beside_certificate {
+                "; a rollout replaces certificates when their names change, and after two thirds of their lifetime"
+            } else {
+                ""
+            };
             let message = format!(
-                "{} has generated values, which each cluster gets once and keeps{expiry}",
+                "{} has generated values, which each cluster gets once and keeps{renewal}",
                 object.display_name()
             );
             notes.insert(current.object, object.defect([], message).as_note());
         }
     }
-    values.0.extend(found.0.into_iter().map(|(first, _)| first));
+    let (ours, theirs): (Vec<String>, Vec<String>) = found.0.into_iter().unzip();
+    let [issued, other] = [&ours, &theirs].map(|texts| Certificates::among(texts.iter().enumerate()));
+    if let Some(note) = notes.values().next().filter(|_| issued.lacks_lifetime()) {
+        let message = "the chart generates a certificate that has already expired; give it at least one day";
+        return Err(Defect::new(&note.file, note.line, message));
+    }
+    values.certificate_attributes.extend(issued.attributes.intersection(&other.attributes).cloned());
+    values.texts = ours;
     Ok(notes.into_values().collect())
 }
 

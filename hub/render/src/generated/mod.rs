@@ -3,12 +3,13 @@
 //! A chart is rendered twice, and [`mask`] replaces the differences with numbered placeholders. The result is a
 //! *template*. It is the same for every run, so `lint` and `plan` use it. [`instantiate`] fills a template for one
 //! cluster with the values of that cluster's previous variant. Helm runs again only for values that the cluster does
-//! not have yet.
+//! not have yet, and for [certificates](renewal) that must be replaced.
 //!
 //! **Invariant:** a template is never assigned; each cluster gets a filled copy.
 
 mod fill;
 mod mask;
+mod renewal;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 pub use fill::instantiate;
+pub(crate) use fill::record_certificates;
 pub(crate) use mask::mask;
 
 /// Placeholders. The first two are followed by the number of the value.
@@ -43,8 +45,7 @@ struct Text {
 
 impl Text {
     fn read(kind: &str, pointer: &str, stored: &str) -> Self {
-        let may_be_base64 = kind == "Secret" && pointer.starts_with("/data/") || pointer.ends_with("/caBundle");
-        let decoded = may_be_base64.then(|| String::from_utf8(STANDARD.decode(stored.trim()).ok()?).ok()).flatten();
+        let decoded = proto_model::generated::decoded(kind, pointer, stored);
         Self { is_base64: decoded.is_some(), plain: decoded.unwrap_or_else(|| stored.to_owned()) }
     }
 

@@ -21,10 +21,10 @@ pub(super) struct ClusterChanges {
 }
 
 impl ClusterChanges {
-    /// From now on, ignores the parts of profiles that none of these catalogs uses.
-    pub(super) fn watch_for<'a>(&mut self, catalogs: impl Iterator<Item = &'a Catalog> + Clone) {
-        self.used_facts = catalogs.clone().flat_map(Catalog::used_facts).map(str::to_owned).collect();
-        let mut sets = catalogs.flat_map(|catalog| &catalog.variable_sets);
+    /// From now on, ignores the parts of profiles that none of these catalogs uses. Each comes with its facts.
+    pub(super) fn watch_for<'a>(&mut self, all: impl Iterator<Item = (&'a Catalog, BTreeSet<&'a str>)> + Clone) {
+        self.used_facts = all.clone().flat_map(|(_, facts)| facts).map(str::to_owned).collect();
+        let mut sets = all.flat_map(|(catalog, _)| &catalog.variable_sets);
         self.uses_variables = sets.any(|set| !set.spec.from_cluster.is_empty() || !set.spec.from_secret.is_empty());
     }
 

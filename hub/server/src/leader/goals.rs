@@ -28,10 +28,9 @@ use crate::storage::{BodyCache, Defects, commit_notes};
 pub(super) const RENDERINGS_PER_COMMAND: usize = 400;
 const _: () = assert!(RENDERINGS_PER_COMMAND * 2 * 40 < limits::ENTRY_BYTES_MAX);
 
-pub(crate) fn assignable(fleet: &Fleet, catalog: &Catalog) -> impl Iterator<Item = ClusterFacts> {
-    let used = catalog.used_facts();
+pub(crate) fn assignable(fleet: &Fleet, used: &BTreeSet<&str>) -> impl Iterator<Item = ClusterFacts> {
     let clusters = fleet.clusters().iter().filter(|(_, cluster)| gets_goals(cluster));
-    clusters.map(move |(name, cluster)| used_facts_of(name, cluster, &used))
+    clusters.map(move |(name, cluster)| used_facts_of(name, cluster, used))
 }
 
 /// Leaves out other facts, so that a node count that nothing uses recomputes no goal.
@@ -59,8 +58,6 @@ pub(super) struct GoalInputs {
     /// Whether a bundle is held until it is rendered.
     pub(super) awaits_rendering: bool,
     cache: GoalCache,
-    /// The bundles whose late values are only sampled.
-    pub(super) sampled: BTreeSet<String>,
     /// The number of defects, excluding notes.
     pub(super) error_count: usize,
 }
@@ -89,7 +86,7 @@ pub(super) fn plan(
     // The per-cluster bundle limit needs the goals of all bundles, but only if the fleet has enough bundles to exceed
     // it.
     let is_below_limit = bundle_count(fleet, &head.catalog) <= limits::BUNDLES_PER_CLUSTER_MAX;
-    let clusters = assignable(fleet, &head.catalog).collect();
+    let clusters = assignable(fleet, &head.used_facts()).collect();
     let mut computed = GoalInputs {
         head,
         all,
@@ -99,7 +96,6 @@ pub(super) fn plan(
         level: fleet.level(),
         awaits_rendering: false,
         cache: GoalCache::default(),
-        sampled: BTreeSet::new(),
         error_count: 0,
     };
     let edited = Edited::of(fleet, bodies, &computed, last);
@@ -138,9 +134,6 @@ pub(super) fn plan(
     let held_edits = goals.held.keys().filter(|name| edited.contains(name)).cloned().collect();
     goals.defects.extend(inherited.settle(fleet, &computed.head.catalog, &goals, &gated));
     let cache = goals.take_cache();
-    let still_sampled = before.iter().flat_map(|(last, ..)| last.sampled.intersection(&goals.unchanged));
-    let sampled: BTreeSet<String> = still_sampled.chain(&goals.sampled).cloned().collect();
-    goals.defects.extend(sampled.iter().filter_map(|name| desired::sampled_note(&computed.head.catalog, name)));
     let (defects, error_count) = all_defects(fleet, &computed.head, std::mem::take(&mut goals.defects), bodies);
     let wanted = store(&computed, goals, &defects, new_bodies, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &computed.head);
@@ -152,7 +145,7 @@ pub(super) fn plan(
     }
     drop(common);
     computed.inherited = inherited;
-    (computed.sampled, computed.held_edits) = (sampled, held_edits);
+    computed.held_edits = held_edits;
     (computed.cache, computed.error_count, computed.awaits_rendering) = (cache, error_count, awaits_rendering);
     Ok(Planned::Goals { commands, missing, computed: Arc::new(computed) })
 }

@@ -49,6 +49,12 @@ pub(crate) struct PreparedCommit {
     pub(crate) push: Push,
 }
 
+impl PreparedCommit {
+    pub(super) fn used_facts(&self) -> BTreeSet<&str> {
+        desired::used_facts(&self.catalog, &self.wanted)
+    }
+}
+
 /// The renderings that goals still need, by source.
 pub(crate) type MissingRenderings = BTreeMap<String, RenderRequest>;
 
@@ -154,8 +160,9 @@ impl Publisher {
         let before = self.heads.insert(source.clone(), Arc::clone(&prepared));
         let none = Catalog::default();
         let (old, new) = (before.as_ref().map_or(&none, |before| &before.catalog), &*prepared.catalog);
-        if old.used_facts() != new.used_facts() || old.variable_sets != new.variable_sets {
-            self.clusters.watch_for(self.heads.values().map(|head| &*head.catalog));
+        let old_facts = before.as_ref().map(|before| before.used_facts()).unwrap_or_default();
+        if old_facts != prepared.used_facts() || old.variable_sets != new.variable_sets {
+            self.clusters.watch_for(self.heads.values().map(|head| (&*head.catalog, head.used_facts())));
         }
         if self.moved.remove(&source) || affects_other_sources(old, new) {
             self.dirty.extend(self.heads.keys().cloned());

@@ -10,6 +10,7 @@ use proto_model::{Digest, Object};
 use tokio::sync::Semaphore;
 
 use super::RenderService;
+use crate::runtime::unix_millis;
 use crate::storage::BodyCache;
 
 const QUEUED_MIN: usize = 16;
@@ -88,12 +89,17 @@ pub(super) fn fill(
         previous.extend(bodies.variant(variant)?.objects.into_iter().filter(|digest| !digests.contains(digest)));
     }
     let mut previous = load(&previous, bodies)?;
+    let now = now_unix_secs();
     // Most commits need no new value, and must not pay for a search of the other bundles.
-    if let Ok(rendered) = instantiate(input, &template, &previous, || Err(Vec::new().into())) {
+    if let Ok(rendered) = instantiate(input, &template, &previous, now, || Err(Vec::new().into())) {
         return Some(Ok(rendered));
     }
     previous.extend(load(&transferred(input, instance, service.log.state().fleet(), bodies)?, bodies)?);
-    Some(instantiate(input, &template, &previous, || Ok(generate()?.generated)))
+    Some(instantiate(input, &template, &previous, now, || Ok(generate()?.generated)))
+}
+
+pub(super) fn now_unix_secs() -> i64 {
+    i64::try_from(unix_millis() / 1_000).unwrap_or(i64::MAX)
 }
 
 fn load(digests: &[Digest], bodies: &BodyCache) -> Option<Vec<Object>> {

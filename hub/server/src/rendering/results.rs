@@ -20,7 +20,7 @@ use tracing::{Instrument as _, debug_span};
 
 use super::RenderService;
 use super::batch::{Batch, batches};
-use super::instances::{InstanceQueue, LatestVariants};
+use super::instances::{InstanceQueue, LatestVariants, now_unix_secs};
 use super::jobs::{JobEvent, Jobs, Reporter};
 use super::retry::RetryQueue;
 use super::scheduler::Scheduler;
@@ -79,6 +79,8 @@ pub(crate) struct RenderResults {
     submit_at: Option<Instant>,
     /// Set if results were lost, which fails the next call to `render`.
     error: Option<JobError>,
+    /// A cached rendering whose certificates were due at this time is rendered again.
+    renewed_at_unix_secs: i64,
 }
 
 /// Per-source limits, so that one source cannot starve the others.
@@ -118,6 +120,7 @@ impl RenderResults {
             fresh: Renderings::default(),
             submit_at: None,
             error: None,
+            renewed_at_unix_secs: 0,
         }
     }
 
@@ -141,6 +144,12 @@ impl RenderResults {
         self.error = None;
         self.fresh.done.retain(|input, _| current.contains(input));
         self.fresh.failed.retain(|input| current.contains(input));
+    }
+
+    /// Stops reusing the renderings whose certificates are due now. Returns that time.
+    pub(crate) fn renew_certificates(&mut self) -> i64 {
+        self.renewed_at_unix_secs = now_unix_secs();
+        self.renewed_at_unix_secs
     }
 
     /// When the next retry is due.
@@ -322,7 +331,7 @@ impl RenderResults {
         let before = before.and_then(|before| before.done.get(&input).cloned());
         if self.failed.contains_key(&input) || is_retrying {
             renderings.failed.insert(input);
-        } else if let Some(rendering) = cached(fleet, &self.service.bodies, &input, before) {
+        } else if let Some(rendering) = self.reusable(fleet, &input, before) {
             // Another source may have rendered it.
             self.retries.settled(&input);
             renderings.done.insert(input, rendering);
@@ -330,6 +339,12 @@ impl RenderResults {
             return !is_running;
         }
         false
+    }
+
+    /// An earlier rendering of this input, unless its certificates are due.
+    fn reusable(&self, fleet: &Fleet, input: &Digest, before: Option<Rendering>) -> Option<Rendering> {
+        let rendering = cached(fleet, &self.service.bodies, input, before)?;
+        rendering.meta.renews_at_unix_secs().is_none_or(|at| at > self.renewed_at_unix_secs).then_some(rendering)
     }
 
     /// Starts a job and returns its id.

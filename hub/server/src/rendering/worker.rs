@@ -232,7 +232,8 @@ fn store(rendered: Rendered, bodies: &BodyCache) -> Result<Rendering, StoreError
         .iter()
         .zip(&rendered.meta.objects)
         .map(|(object, meta): (&Object, _)| {
-            let is_secret = meta.identity.kind.is("", "Secret") || meta.has_decrypted_values;
+            let is_secret =
+                meta.identity.kind.is("", "Secret") || meta.has_decrypted_values || meta.has_generated_values;
             (object.digest, if is_secret { Kind::Secret } else { Kind::Object }, &*object.body)
         })
         .collect();

@@ -153,7 +153,8 @@ impl Job<'_> {
         let known =
             self.fleet.bundles().get(bundle).map(|bundle| self.fleet.delivery().retained_pairs(bundle, goal.id));
         let known = known.unwrap_or_default();
-        let mut peers = Vec::from_iter(assignable(self.fleet, &compiled.catalog));
+        let used = hub_desired::desired::used_facts(&compiled.catalog, &recipes);
+        let mut peers = Vec::from_iter(assignable(self.fleet, &used));
         let mut clusters = Vec::from_iter(peers.extract_if(.., |cluster| newcomers.contains_key(&cluster.number)));
         peers.retain(|peer| known.contains_key(&peer.number));
         // A receipt has the digests of the release that it names, so that needs no peer.

@@ -39,7 +39,7 @@ enum Wakeup {
     Poll,
     /// The leader needs additional renderings of the current commit.
     RenderMore(RenderRequest),
-    /// Failed renderings are due for a retry.
+    /// Failed renderings are due for a retry, or certificates for renewal.
     Retry,
     /// Slow renderings have finished.
     LateResults,

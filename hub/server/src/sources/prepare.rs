@@ -8,12 +8,12 @@ mod push;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hub_core::state::Fleet;
 use hub_desired::desired::{
     ClusterFacts, CommitInputs, Inputs, PreviousPlan, RenderInput, RenderPlan, Renderings, SharedDeclarations,
-    SourceRecipes, Tools, VariantMeta,
+    SourceRecipes, Tools, VariantMeta, kube_version, used_facts,
 };
 use hub_desired::source::catalog::{Catalog, Defect, DefectReason};
 use hub_desired::source::tree::Snapshot;
@@ -23,6 +23,7 @@ use super::compile::{Compilation, CompileOptions};
 use super::{SourceConfig, SourceError, SourceService};
 use crate::leader::{PreparedCommit, assignable, used_facts_of};
 use crate::rendering::RenderResults;
+use crate::runtime::unix_millis;
 
 /// Keeps caches and results from one commit of a source to the next.
 pub(super) struct Preparer {
@@ -39,6 +40,8 @@ pub(super) struct Preparer {
     head: Option<Head>,
     /// Its id and inputs, which the next commit is compared with.
     inputs: Option<(String, CommitInputs)>,
+    /// When the first of its generated certificates is due.
+    renews_at_unix_secs: Option<i64>,
 }
 
 struct Head {
@@ -64,6 +67,7 @@ impl Preparer {
             results,
             head: None,
             inputs: None,
+            renews_at_unix_secs: None,
         }
     }
 
@@ -71,9 +75,15 @@ impl Preparer {
         &self.mirror
     }
 
-    /// When the next failed rendering is due for a retry.
+    /// When the next failed rendering is due for a retry, or a certificate for renewal.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.results.due()
+        let renewal = self.renewal_in().and_then(|wait| Instant::now().checked_add(wait));
+        self.results.due().into_iter().chain(renewal).min()
+    }
+
+    fn renewal_in(&self) -> Option<Duration> {
+        let at = u64::try_from(self.head.as_ref().and(self.renews_at_unix_secs)?).ok()?;
+        Some(Duration::from_secs(at).saturating_sub(Duration::from_millis(unix_millis())))
     }
 
     pub(super) fn is_at(&self, commit: &str) -> bool {
@@ -112,7 +122,7 @@ impl Preparer {
         // Store first: this can fail, and the previous commit's renderings are cancelled below.
         let catalog_digest = self.store_catalog(&catalog, stored.map(|head| head.catalog)).await?;
         let (plan, kept) = self.plan(state.fleet(), &catalog, &wanted, &tools);
-        let (renderings, mut needed) = self.render(&plan, kept, snapshot).await?;
+        let (renderings, mut needed) = self.render(plan, kept, snapshot).await?;
         let mut defects = compiled.defects();
         defects.extend(wanted.defects.iter().cloned());
         let (source, commit) = (self.spec.name.clone(), commit.to_owned());
@@ -132,7 +142,7 @@ impl Preparer {
     /// Cancels the renderings that a new commit does not need, and starts its own. Also returns all its inputs.
     async fn render(
         &mut self,
-        plan: &RenderPlan,
+        mut plan: RenderPlan,
         kept: Vec<(Digest, String)>,
         snapshot: &Snapshot,
     ) -> Result<(Renderings, Vec<(Digest, String)>), SourceError> {
@@ -140,7 +150,13 @@ impl Preparer {
         let before = self.head.as_ref().map(|head| &*head.prepared);
         let earlier = before.map(|before| &before.renderings);
         let done = kept.iter().filter_map(|(input, _)| Some((*input, earlier?.done.get(input)?.clone()))).collect();
-        let (mut renderings, mut needed, shared) = (Renderings { done, ..Renderings::default() }, kept, plan.inputs());
+        let (mut renderings, mut needed) = (Renderings { done, ..Renderings::default() }, kept);
+        let mut shared = plan.inputs();
+        // The known probes are split first, so that the renderings of their versions are not cancelled.
+        let known = self.service.log.state();
+        let is_known = |probe: &Digest| known.fleet().renderings().get(probe) == Some(&kube_version::digest());
+        shared.extend(plan.split_by_version(clusters, is_known));
+        drop(known);
         needed.extend(digests_with_bundles(&shared));
         // A commit that leaves a template unchanged must not cancel the renderings of its clusters.
         let running = plan.per_cluster(clusters, earlier.unwrap_or(&renderings));
@@ -148,7 +164,11 @@ impl Preparer {
             running.into_iter().flat_map(|part| part.clusters).map(|(_, input)| input).chain(plan.late_checks());
         let current: BTreeSet<Digest> = needed.iter().map(|(input, _)| *input).chain(running).collect();
         self.results.switch_commit(&current, before.map(|before| &*before.notes));
+        renderings.renewed_at_unix_secs = self.results.renew_certificates();
         self.results.render(shared, snapshot, earlier, &mut renderings).await?;
+        let versioned = plan.split_by_version(clusters, |probe| renderings.reads_version(probe));
+        needed.extend(digests_with_bundles(&versioned));
+        self.results.render(versioned, snapshot, earlier, &mut renderings).await?;
         let (parts, state) = (plan.per_cluster(clusters, &renderings), self.service.log.state());
         for part in &parts {
             for (_, input) in &part.clusters {
@@ -156,12 +176,13 @@ impl Preparer {
                 needed.push((*input, part.input.bundle.clone()));
             }
         }
-        let first = hub_core::per_cluster::first_clusters(plan, (state.fleet(), catalog, clusters), parts, &renderings);
+        let first =
+            hub_core::per_cluster::first_clusters(&plan, (state.fleet(), catalog, clusters), parts, &renderings);
         self.results.render_first_clusters(first, snapshot, &mut renderings).await?;
         Ok((renderings, needed))
     }
 
-    /// Retries the renderings that failed with a transient error.
+    /// Retries the renderings that failed with a transient error, or renews certificates.
     pub(super) async fn retry_due(&mut self) -> Result<Option<Arc<PreparedCommit>>, SourceError> {
         let result = self.try_due().await;
         self.results.postpone();
@@ -171,8 +192,10 @@ impl Preparer {
     async fn try_due(&mut self) -> Result<Option<Arc<PreparedCommit>>, SourceError> {
         let Some(head) = &self.head else { return Ok(None) };
         let (commit, tools) = (head.prepared.commit.clone(), head.prepared.tools.clone());
-        if self.service.tools().await? != tools {
-            // A tool's version changed, which changes every cache key.
+        // After a failure, the next poll prepares the commit again.
+        let is_renewal = self.renewal_in() == Some(Duration::ZERO) && self.renews_at_unix_secs.take().is_some();
+        // Another version of a tool changes every cache key.
+        if is_renewal || self.service.tools().await? != tools {
             return self.prepare(&commit).await.map(Some);
         }
         let due = self.results.due_now();
@@ -234,6 +257,7 @@ impl Preparer {
         prepared.defects.sort();
         prepared.defects.dedup();
         prepared.notes = self.results.notes(&inputs);
+        self.renews_at_unix_secs = prepared.renderings.next_renewal_unix_secs();
         let prepared = Arc::new(prepared);
         self.head = Some(Head { prepared: Arc::clone(&prepared), snapshot, defects, inputs });
         prepared
@@ -275,14 +299,15 @@ impl Preparer {
         tools: &Tools,
     ) -> (RenderPlan, Vec<(Digest, String)>) {
         let (common, clusters, none) =
-            (SharedDeclarations::of([&**catalog]), expected(fleet, catalog), Renderings::default());
+            (SharedDeclarations::of([&**catalog]), expected(fleet, catalog, recipes), Renderings::default());
         let inputs =
             Inputs { catalog, common: &common, source_recipes: recipes, clusters: &clusters, renderings: &none, tools };
         let earlier = self.head.as_ref().map_or(&none.done, |head| &head.prepared.renderings.done);
         let is_complete = |input: &Digest| {
-            earlier
-                .get(input)
-                .is_some_and(|done| !done.meta.is_template() && fleet.renderings().get(input) == Some(&done.variant))
+            earlier.get(input).is_some_and(|done| {
+                let needs_more = done.meta.is_template() || done.variant == kube_version::digest();
+                !needs_more && fleet.renderings().get(input) == Some(&done.variant)
+            })
         };
         // A dependency may lack only variables from another source. The leader has those, and requests the correct input.
         let has_providers = |input: &RenderInput| input.providers.iter().all(|provider| provider.input.is_some());
@@ -290,7 +315,7 @@ impl Preparer {
         let mut shared = kept.clone();
         shared.extend(digests_with_bundles(&plan.inputs()));
         // The results of their checks must be looked up for each commit.
-        let checked: BTreeSet<&String> = plan.fully_checked().map(|input| &input.bundle).collect();
+        let checked: BTreeSet<&String> = plan.with_late_values().map(|input| &input.bundle).collect();
         shared.retain(|(_, bundle)| !checked.contains(bundle));
         shared.sort_by(|one, other| one.1.cmp(&other.1));
         let (catalog, recipes) = (Arc::clone(catalog), Arc::clone(recipes));
@@ -306,10 +331,10 @@ fn rendered_objects(inputs: &[(Digest, String)], renderings: &Renderings) -> Arc
 }
 
 /// The clusters as they will be once this catalog is published, with its labels.
-fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
+fn expected(fleet: &Fleet, catalog: &Catalog, recipes: &SourceRecipes) -> Vec<ClusterFacts> {
     // If another cluster takes one of these numbers first, the next commit only has more clusters to place.
-    let (used, mut free) = (catalog.used_facts(), fleet.next_number()..);
-    let (mut clusters, mut assignable) = (Vec::new(), assignable(fleet, catalog).peekable());
+    let (used, mut free) = (used_facts(catalog, recipes), fleet.next_number()..);
+    let (mut clusters, mut assignable) = (Vec::new(), assignable(fleet, &used).peekable());
     for (name, item) in &catalog.clusters {
         clusters.extend(std::iter::from_fn(|| assignable.next_if(|cluster| cluster.name < *name)));
         let known = fleet.clusters().get(name);

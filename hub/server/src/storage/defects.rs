@@ -63,9 +63,6 @@ impl Defects {
 
     /// Leaves out the reasons while a replica may be too old to decode them.
     pub(crate) fn readable_by(mut self, fleet: &Fleet) -> Self {
-        for defect in self.defects.iter_mut().filter(|_| !fleet.supports(Feature::LateChecks)) {
-            defect.reason.take_if(|reason| *reason == DefectReason::Sampled);
-        }
         if !fleet.supports(Feature::ReasonCodes) {
             let notes = self.notes.iter_mut().map(|entry| &mut entry.note);
             self.defects.iter_mut().chain(notes).for_each(|defect| defect.reason = None);

@@ -4,7 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use proto_model::generated::GENERATED;
+use proto_model::generated::{self, GENERATED};
 use proto_model::object::annotation;
 use serde_json::Value as Json;
 
@@ -44,9 +44,8 @@ pub(crate) fn update_copies(manifest: &mut Json, live: &Json) {
 
 /// The pointer and byte range of each generated value, as the hub has recorded them.
 fn locations(manifest: &Json) -> Vec<(String, usize, usize)> {
-    let all: Vec<(String, String, usize, usize)> =
-        annotation(manifest, GENERATED).and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default();
-    all.into_iter()
+    generated::locations(manifest)
+        .into_iter()
         .map(|(_, pointer, start, end)| (pointer.replacen("/stringData/", "/data/", 1), start, end))
         .collect()
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::bind::{self, Form, Use};
-use proto_model::decrypted::{self, ANY_ITEM};
+use proto_model::decrypted;
 use proto_model::digest::canonical;
 use proto_model::supplied::{OBJECT_NAME, may_hold_secret};
 use proto_model::variant::Binds;
@@ -64,25 +64,13 @@ fn secret_uses(manifest: &Json, assigned: &Variables, binds: &BTreeMap<String, B
 
 /// All marks that an unbound manifest will have.
 fn marks(manifest: &Json, uses: &[Use]) -> BTreeSet<String> {
-    let mut marks = decrypted::paths(&[manifest]);
+    let mut marks = decrypted::marked_paths(&[manifest]);
     for used in uses {
         // A Secret's `stringData` is applied as `data`.
         marks.extend(used.pointer.strip_prefix("/stringData/").map(|key| format!("/data/{key}")));
-        marks.insert(path_of(manifest, &used.pointer));
+        marks.insert(decrypted::path_of(manifest, &used.pointer));
     }
     marks
-}
-
-/// Replaces the list indexes of a JSON pointer, because webhooks add and reorder items.
-fn path_of(manifest: &Json, pointer: &str) -> String {
-    let (mut path, mut parent) = (String::new(), manifest);
-    for step in pointer.split('/').skip(1) {
-        let child = parent.pointer(&format!("/{step}")).unwrap_or(&Json::Null);
-        let name = child["name"].as_str().filter(|name| !name.contains("${")).unwrap_or(ANY_ITEM);
-        path = if parent.is_array() { decrypted::child(&path, name) } else { format!("{path}/{step}") };
-        parent = child;
-    }
-    path
 }
 
 /// The stamp of a pod template is public, so a ConfigMap or Secret enters it only as a keyed digest. Returns the original.

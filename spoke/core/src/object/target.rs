@@ -78,6 +78,8 @@ pub struct Target {
     pub subject: Option<Box<Subject>>,
     /// The paths of its secret fields, including those that binding marked.
     pub marks: BTreeSet<String>,
+    /// When the first of its generated certificates expires.
+    pub expires_at_unix_secs: Option<i64>,
 }
 
 /// A bundle's desired objects. Those of unknown kinds are listed separately.
@@ -242,6 +244,7 @@ impl Target {
             delegation: None,
             subject: None,
             marks: proto_model::decrypted::paths(&[manifest]),
+            expires_at_unix_secs: proto_model::generated::certificates(manifest).expires_at_unix_secs(),
             has_upgrade_path: object::annotation(manifest, proto_model::upgrade_path::ANNOTATION).is_some(),
             sets_replicas: !manifest["spec"]["replicas"].is_null(),
             has_no_replicas: manifest["spec"]["replicas"] == 0,

@@ -4,16 +4,20 @@
 //! - A Canary keeps its phase if Flagger never starts, as while the primary is not ready.
 //! - A Canary stays `Failed` after its workload has returned to the promoted revision.
 //! - A Plan is `Complete` whenever it selects no node.
+//! - A Secret has no status, even if its generated certificate has expired.
 
 use proto_model::upgrade_path::Version;
 use proto_model::{Digest, Health, Identity};
 
 use super::bundle_state::Bundle;
 use super::object_state::{Judgement, ObjectState};
+use crate::effect::Now;
 use crate::limits;
 use crate::object::health::Assessment;
 use crate::object::health::signal::{CanaryStatus, Signal};
 use crate::object::progressive::{self, Subject};
+
+const EXPIRY_CHECK_MILLIS: u64 = 60 * 60 * 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct CrossCheck {
@@ -60,7 +64,8 @@ impl<'a> Judgement<'a> {
     }
 }
 
-pub(super) fn refresh(bundle: &mut Bundle, server_version: Option<&str>, now: u64) {
+pub(super) fn refresh(bundle: &mut Bundle, server_version: Option<&str>, time: Now) {
+    let now = time.mono_millis;
     let checked = bundle.objects.iter().filter(|(_, object)| {
         object.judged().subject().is_some()
             || object.readiness.cross_check.is_some()
@@ -78,6 +83,23 @@ pub(super) fn refresh(bundle: &mut Bundle, server_version: Option<&str>, now: u6
         }
         if let Some(deadline) = wait.filter(|wait| !wait.is_overdue).and_then(|wait| wait.deadline) {
             bundle.timer.wake_at(deadline);
+        }
+    }
+    check_certificates(bundle, time);
+}
+
+/// The hub renews them in time, but a freeze, a pin or an approval can hold that rollout.
+fn check_certificates(bundle: &mut Bundle, time: Now) {
+    for object in bundle.objects.values_mut() {
+        let Some(expiry) = object.target.as_ref().and_then(|target| target.expires_at_unix_secs) else { continue };
+        match u64::try_from(expiry).unwrap_or_default().saturating_mul(1_000).saturating_sub(time.unix_millis) {
+            0 => {
+                let message =
+                    "its generated certificate has expired; let the rollout that renews it reach this cluster";
+                object.readiness.cross_check.get_or_insert_default().result = Some(Assessment::degraded(message));
+            }
+            // The wall clock may jump, or the machine may sleep.
+            remaining => bundle.timer.wake_at(time.mono_millis + remaining.min(EXPIRY_CHECK_MILLIS)),
         }
     }
 }

@@ -129,7 +129,9 @@ impl Field {
         let value = match (self.evaluated.take(), &self.expression) {
             (Some((seen, digest, value)), _) if Arc::ptr_eq(&seen, live) && digest == object.desired_digest => value,
             // After a secret has changed, the status may still have the old one, which is no longer recognized.
-            (Some((.., Err(error))), _) if error.reason == FieldReason::Secret && decrypted::is_marked(live) => {
+            (Some((.., Err(error))), _)
+                if error.reason == FieldReason::Secret && !decrypted::paths(&[live]).is_empty() =>
+            {
                 Err(error)
             }
             (_, Ok(expression)) => {

@@ -56,7 +56,9 @@ pub(super) fn desired_marks(content: &Content, object: &ObjectState) -> Option<B
         return Some(target.marks.clone());
     }
     let body = content.body(content.variant().objects.get(object.target.as_ref()?.index)?)?;
-    let text = std::str::from_utf8(body).ok().filter(|text| text.contains(decrypted::ANNOTATION))?;
+    let has_marks =
+        |text: &&str| text.contains(decrypted::ANNOTATION) || text.contains(proto_model::generated::GENERATED);
+    let text = std::str::from_utf8(body).ok().filter(has_marks)?;
     Some(decrypted::paths(&[&serde_json::from_str(text).ok()?]))
 }
 

@@ -1,4 +1,4 @@
-//! Benchmarks the full check of late values against the same fleet with a sample.
+//! Benchmarks other work while the hub checks the late values of a large fleet.
 
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
@@ -8,14 +8,13 @@ use tests_tools::fleet::wait_for;
 use tests_tools::tools::{self, Program};
 use tests_wire::hub::{Hub, config_map};
 
-use super::{CANARIES, DECLARATIONS, Size, TIMEOUT, files, time_plain_helm};
+use super::{CANARIES, Size, TIMEOUT, files, time_plain_helm};
 use crate::clients::{Clients, Options};
 use crate::figure::Figure;
 use crate::log;
 use crate::stats::Times;
 
-/// The fewest that can be sampled.
-const CLUSTERS: u32 = hub_core::limits::LATE_CHECKED_SETS_MAX as u32 + 1;
+const CLUSTERS: u32 = 1_001;
 const OTHER: &str = "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {name: other}\n\
     spec: {namespace: shop, targets: [{selector: {matchLabels: {ring: canary}}}]}\n";
 
@@ -31,22 +30,18 @@ struct Delays {
 pub(crate) fn run(size: Size, rounds: usize) -> Result<()> {
     let helm = tools::program(Program::Helm)?;
     let size = Size { late_clusters: CLUSTERS, ..size };
-    let [mut sampled, mut full]: [Delays; 2] = Default::default();
+    let mut delays = Delays::default();
     for _ in 0..rounds {
-        measure(&helm, size, false, &mut sampled)?;
-        measure(&helm, size, true, &mut full)?;
+        measure(&helm, size, &mut delays)?;
     }
-    let compare = |measurement: &str, of: fn(&Delays) -> &Times| {
-        Figure::of_times(measurement, of(&full), of(&sampled), "with a sampled check")
-    };
-    compare("Another chart's release during the check", |delays| &delays.other_bundle).target(1.5).record();
-    compare("A rollback during the check", |delays| &delays.rollback).target(1.5).record();
-    compare("The first wave, which waits for its ten checks", |delays| &delays.first_wave).record();
-    Figure::new("Ten plain runs of `helm template`", full.renderings.brief()).record();
+    Figure::new("Another chart's release during the check", delays.other_bundle.brief()).record();
+    Figure::new("A rollback during the check", delays.rollback.brief()).record();
+    Figure::new("The first wave, which waits for its ten checks", delays.first_wave.brief()).record();
+    Figure::new("Ten plain runs of `helm template`", delays.renderings.brief()).record();
     Ok(())
 }
 
-fn measure(helm: &Path, size: Size, checks_all: bool, delays: &mut Delays) -> Result<()> {
+fn measure(helm: &Path, size: Size, delays: &mut Delays) -> Result<()> {
     let (files, other) = (files(size), config_map("other", "first"));
     let mut files = Vec::from_iter(files.iter().map(|(path, text)| (&**path, &**text)));
     files.extend([
@@ -68,8 +63,6 @@ fn measure(helm: &Path, size: Size, checks_all: bool, delays: &mut Delays) -> Re
     let rollouts = || hub.fleet.drover(&["rollout", "list", "-o", "wide"]);
     wait_for("the first rollouts", || Ok(!rollouts()?.contains("running")))?;
 
-    let render = format!("render: {{checkAllValues: {checks_all}, ");
-    hub.fleet.repo.write("drover.yaml", &DECLARATIONS.replace("render: {", &render))?;
     let mut release = |chart: &str, name: &str| -> Result<Duration> {
         let head = hub.commit(&format!("{chart}/templates/{name}.yaml"), &config_map(name, "second"))?;
         wait(name, "second")?;
@@ -78,7 +71,7 @@ fn measure(helm: &Path, size: Size, checks_all: bool, delays: &mut Delays) -> Re
     delays.first_wave.push(release("chart", "round")?);
     delays.other_bundle.push(release("other", "other")?);
     let list = rollouts()?;
-    ensure!(list.contains("late values are checked for") == checks_all, "the check is not as intended: {list}");
+    ensure!(list.contains("late values are checked for"), "the check has ended too early: {list}");
     let start = Instant::now();
     hub.fleet.drover(&["rollback", "stack"])?;
     wait("round", "first")?;
@@ -86,9 +79,7 @@ fn measure(helm: &Path, size: Size, checks_all: bool, delays: &mut Delays) -> Re
 
     drop(canaries);
     hub.fleet.kill_hub();
-    if checks_all {
-        let runs = (0..CANARIES).map(|_| time_plain_helm(helm, hub.fleet.repo.dir(), size));
-        delays.renderings.push(runs.sum::<Result<_>>()?);
-    }
+    let runs = (0..CANARIES).map(|_| time_plain_helm(helm, hub.fleet.repo.dir(), size));
+    delays.renderings.push(runs.sum::<Result<_>>()?);
     Ok(())
 }

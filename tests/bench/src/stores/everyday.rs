@@ -19,8 +19,7 @@ use crate::{folder, progress, show};
 
 pub(crate) fn run(size: Size, rounds: usize) -> Result<()> {
     let stores = usize::from(size.count);
-    // Just too many to check each store's late values, so that both fleets do the same work.
-    let fewer = (stores / 10).max(hub_core::limits::LATE_CHECKED_SETS_MAX + 1);
+    let fewer = stores.div_ceil(10);
     let ((_, among_fewer), (first, added)) = (new_stores(fewer, rounds)?, new_stores(stores, rounds)?);
     Figure::of_times("Hub CPU for one new store", &added, &first.into(), "for the first load").target(0.1).record();
     Figure::of_times("The same", &added, &among_fewer, &format!("with {fewer} stores")).target(2.0).record();

@@ -90,7 +90,8 @@ pub(crate) fn withdrawn_releases_stay_out_when_their_rendering_changes(from: Bas
     fleet.repo.write("README.md", "This commit touches no bundle.\n")?;
     fleet.repo.commit("unrelated")?;
     fleet.use_programs(&fleet::programs_dir()?);
-    fleet.hub_args(&["--kube-version", "1.32"]);
+    // This hub renders for the version that the spokes report.
+    fleet.hub_args(&[]);
     fleet.start_hub()?;
     for cluster in CLUSTERS {
         fleet.kill_spoke(cluster);

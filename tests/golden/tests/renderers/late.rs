@@ -251,16 +251,14 @@ pub(crate) fn keeps_secrets_out_of_checksums() -> Result<()> {
     source.write("templates/secret.yaml", secret)?;
     let tree = source.load(&["north", "south"])?;
     let (mut north, mut south) = (object(&tree, "c0", "Deployment")?, object(&tree, "c1", "Deployment")?);
-    ensure!(!north.to_string().contains("north") && !lint(&tree).contains("shows variable"), "{north} {}", lint(&tree));
+    ensure!(!north.to_string().contains("north") && !lint(&tree).contains("show variable"), "{north} {}", lint(&tree));
     assert_ne!(take_annotation(&mut north, STAMP_ANNOTATION), take_annotation(&mut south, STAMP_ANNOTATION));
 
     // Without a stamp, only the checksum can restart the pods.
     for (setting, name) in [("false", "login"), ("true", "unread")] {
         declare(source.0.path(), &format!("restartOnChange: {setting}, {SITE}"))?;
         source.write("templates/secret.yaml", &secret.replace("login", name))?;
-        let tree = source.load(&["north", "south"])?;
-        ensure!(object(&tree, "c0", "Deployment")?.to_string().contains(" site=north"), "{name}");
-        ensure!(lint(&tree).contains("shows variable site in plain text"), "{}", lint(&tree));
+        source.refuses(&["north", "south"], "would show variable site in plain text")?;
     }
     Ok(())
 }
@@ -308,18 +306,12 @@ pub(crate) fn checks_every_store() -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn checks_large_bundles_on_request() -> Result<()> {
+pub(crate) fn checks_every_value_of_a_large_bundle() -> Result<()> {
     let mut source = Source::chart(SITE, &config_map("web", "{{ regexMatch .Values.pilot .Values.site }}"))?;
     source.write("values.yaml", "pilot: '^s-1[5]7$'")?;
     let sites = Vec::from_iter((100..=200).map(|number| format!("s-{number}")));
     let sites = Vec::from_iter(sites.iter().map(String::as_str));
-    let found = lint(&source.load(&sites)?);
-    ensure!(found.contains("the 101 sets of late values were only sampled") && !found.contains("c57"), "{found}");
-    for (scope, count) in
-        [(LateScope::Cluster("c57".into()), 101), (LateScope::All, 101), (LateScope::SmallBundles, 100)]
-    {
-        source.1.late_scope = scope;
-        source.refuses(&sites[..count], "cannot be bound late for cluster c57")?;
-    }
-    Ok(())
+    source.refuses(&sites, "cannot be bound late for cluster c57")?;
+    source.1.late_scope = LateScope::Cluster("c57".into());
+    source.refuses(&sites, "cannot be bound late for cluster c57")
 }

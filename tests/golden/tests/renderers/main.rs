@@ -7,6 +7,7 @@ mod bad_charts;
 mod bad_kustomizations;
 mod case;
 mod charts;
+mod cluster_reads;
 mod comparison;
 mod dependencies;
 mod dice;
@@ -78,9 +79,13 @@ fn all_trials() -> Vec<Trial> {
             builds_the_subcharts_that_helm_loads, charts_see_a_full_version,
             bad_value_of_a_provider_holds_no_other_cluster;
         values:
-            binds_every_document, false_is_false, finds_types_in_schemas_and_subcharts,
+            binds_every_document, false_is_false, false_from_any_source_is_false,
+            text_stays_where_a_chart_needs_it, finds_types_in_schemas_and_subcharts,
             switches_a_dependency_without_a_default,
             values_only_leaves_scripts_alone;
+        cluster_reads:
+            charts_see_each_clusters_version, a_limit_holds_only_older_clusters, late_values_are_checked_for_each_version,
+            refuses_a_lookup_of_foreign_data, certificates_show_in_the_template;
         paths:
             missing_file_holds_only_its_cluster, equal_inputs_render_once, chooses_overlays_and_components,
             only_git_chooses_a_file_in_the_source;
@@ -114,7 +119,7 @@ fn all_trials() -> Vec<Trial> {
             equals_early_binding, refuses_computed_values, finds_one_cluster_among_many, binds_generators,
             samples_file_names_and_lengths, follows_checksums_over_values, keeps_secrets_out_of_checksums,
             explains_refusals_without_values, binds_the_output_of_early_values_again,
-            binds_hooks_and_leaves_booleans_early, checks_every_store, checks_large_bundles_on_request;
+            binds_hooks_and_leaves_booleans_early, checks_every_store, checks_every_value_of_a_large_bundle;
         links: work_in_manifests, work_in_kustomizations, work_in_charts;
         repositories: too_many_bundles_for_a_cluster, helm_charts_equal_kustomize, retail_example_has_no_defects;
         sandbox:

@@ -22,15 +22,56 @@ pub(crate) fn false_is_false() -> Result<()> {
     let sample = Sample::new(&spec("debug: false"))?;
     sample.chart("app", "1.0.0", "", SWITCH)?;
     sample.write("app/own.yaml", "debug: ${debug}")?;
-    sample.check(&["note own.yaml:1: debug gets text, and a template takes \"false\" as true; write ${debug|bool}"])?;
+    sample.check(&["note own.yaml:1: debug gets a boolean, although the chart has no default", &has("app", "off")])?;
     sample.write("app/values.yaml", "debug: text")?;
     sample.check(&[&has("app", "on")])?;
     sample.write("app/values.yaml", "debug: true")?;
     sample.check(&[&has("app", "off")])?;
     sample.bundle("app", &spec("debug: 'false'"))?;
-    sample.check(&["note the chart has a boolean there; write ${debug|bool}", &has("app", "on")])?;
+    sample.check(&["note the chart has one there; write ${debug|bool}", &has("app", "off")])?;
+    for text in ["'no'", "'False'", "''", "0"] {
+        sample.bundle("app", &spec(&format!("debug: {text}")))?;
+        sample.check(&["defect own.yaml:1: debug gets text other than true or false"])?;
+    }
+    sample.bundle("app", &spec("debug: {default: 'off', late: true}"))?;
+    sample.check(&["defect debug gets text other than true or false"])?;
     sample.bundle("app", &spec("debug: {default: false, late: true}"))?;
     sample.check(&["defect remove `late: true` from variable debug"])
+}
+
+pub(crate) fn false_from_any_source_is_false() -> Result<()> {
+    let sample = Sample::new(&spec("cluster: {}"))?;
+    sample.declare("Cluster", "one", "debug: 'false'", "")?;
+    sample.chart("app", "1.0.0", "", SWITCH)?;
+    sample.write("app/own.yaml", "debug: ${cluster.labels.debug}")?;
+    sample.check(&["note debug gets a boolean", &has("app", "off")])?;
+    sample.write("app/values.yaml", "debug: true")?;
+    sample.check(&["note debug gets a boolean", &has("app", "off")])?;
+
+    sample.bundle("app", &format!("{}, variableSyntax: envsubst", spec("debug: {}")))?;
+    sample.write("app/own.yaml", "debug: ${debug:=false}")?;
+    sample.check(&["note debug gets a boolean", &has("app", "off")])?;
+
+    sample.bundle("app", &spec("debug: {}"))?;
+    sample.write("app/own.yaml", "debug: ${debug}")?;
+    sample.declare("VariableSet", "site", "", "selector: {}, fromCluster: [debug]")?;
+    sample.check(&["note debug gets a boolean"])?;
+    sample.declare("VariableSet", "site", "", "selector: {}, fromCluster: [debug], examples: {debug: 'false'}")?;
+    sample.check(&["note debug gets a boolean", &has("app", "off")])
+}
+
+pub(crate) fn text_stays_where_a_chart_needs_it() -> Result<()> {
+    let sample = Sample::new(&spec("flag: false, label: 'false', mode: auto, zero: '0', id: '123456789012'"))?;
+    let compared = r#"{{ eq .Values.word "false" }} {{ if .Values.size }}some{{ end }} {{ .Values.id }}"#;
+    sample.chart("app", "1.0.0", "", &format!("{compared} {{{{ toJson .Values.rest }}}}"))?;
+    sample.write("app/values.yaml", "{size: 1, id: 1}")?;
+    let schema = r#"{"properties": {"rest": {"properties": {"mode": {"type": ["boolean", "string"]}}}}}"#;
+    sample.write("app/values.schema.json", schema)?;
+    let rest = "{a: '${flag}', b: '${label}', env: [{value: '${flag}'}], mode: '${mode}', podLabels: {a: '${flag}'}}";
+    sample.write("app/own.yaml", &format!("{{word: '${{label}}', size: '${{zero}}', id: '${{id}}', rest: {rest}}}"))?;
+    let rest = r#"{"a":false,"b":"false","env":[{"value":"false"}],"mode":"auto","podLabels":{"a":"false"}}"#;
+    let notes = ["note rest.a gets a boolean", "note size gets a number", "note id gets text"];
+    sample.check(&[&notes.join("\n"), &has("app", &format!("true  123456789012 {rest}"))])
 }
 
 pub(crate) fn finds_types_in_schemas_and_subcharts() -> Result<()> {
@@ -45,9 +86,9 @@ pub(crate) fn finds_types_in_schemas_and_subcharts() -> Result<()> {
         "{flags: ['${debug}'], global: {trace: '${debug}'}, db: {debug: '${debug}', size: '${size}'}}",
     )?;
     sample.check(&[
-        "note db.size gets text, but the chart has a number there; write ${size|int}",
+        "note db.size gets a number, because the chart has one there; write ${size|int}",
         &has("app", "[false]"),
-        &has("db", r#"{"debug":false,"global":{"trace":false},"size":"3"}"#),
+        &has("db", r#"{"debug":false,"global":{"trace":false},"size":3}"#),
     ])
 }
 

@@ -94,6 +94,30 @@ fn facts_choose_renderings_and_filter_status() -> Result<()> {
     Ok(())
 }
 
+#[test]
+#[ignore = "needs Helm"]
+fn a_chart_sees_its_clusters_version_by_default() -> Result<()> {
+    let (helm, declared, template) = (tools::program(Program::Helm)?, declarations(""), config_map("web", VALUE));
+    let secret = SECRET.replace("VALUE", "{{ randAlpha 12 }} {{ .Capabilities.KubeVersion }}");
+    let files = [
+        ("drover.yaml", &*declared),
+        ("web/Chart.yaml", CHART),
+        ("web/templates/web.yaml", &template),
+        ("web/templates/login.yaml", &secret),
+    ];
+    let mut hub = Hub::start_with_args(&files, &["--metrics=127.0.0.1:0", "--helm", &helm.to_string_lossy()])?;
+    let renderings = join(&mut hub, ["a", "b", "c"])?;
+    hub.fleet.spoke_args(&["--memory-kube-version", "1.29"]);
+    hub.fleet.join_all(&["d"])?;
+    wait_explained(&hub.fleet, "d", "incompatible with Kubernetes v1.29.0")?;
+    let head = hub.commit("README.md", "unrelated")?;
+    wait_for("the commit", || Ok(hub.fleet.drover(&["get", "sources"])?.contains(&head[..7])))?;
+    assert_eq!(metric(&hub, "drover_hub_renderings_total")?, renderings + 1);
+    let fleet = &mut hub.fleet;
+    assert_eq!([stop(fleet, "a")?, stop(fleet, "b")?, stop(fleet, "c")?], ["30 large", "32 large", "34 large"]);
+    Ok(())
+}
+
 fn check_status(fleet: &Fleet) -> Result<()> {
     create_operator(fleet, "ann", "viewer")?;
     create_operator(fleet, "eve", "none")?;
@@ -132,7 +156,8 @@ fn offline(fleet: &Fleet, (spec, template): (&str, &str), line: &str, code: i32,
 #[ignore = "needs Helm"]
 fn commands_without_a_hub_assume_facts_and_say_so() -> Result<()> {
     let (fleet, template) = (&Fleet::new()?, &*config_map("web", VALUE));
-    offline(fleet, ("", template), "lint REPO", 0, "set render.kubeVersion to `cluster`")?;
+    offline(fleet, ("", template), "lint REPO", 0, "the hub renders it for each cluster's own")?;
+    offline(fleet, ("", template), "render web --cluster a --source REPO --fact kubernetes=1.30", 0, "30 large")?;
     offline(fleet, (SPEC, template), "lint REPO", 0, "0 defects, 0 notes\nAssumed facts.drover.dev/kubernetes=1.33")?;
     offline(fleet, (SPEC, template), "render web --cluster a --source REPO --fact kubernetes=1.30", 0, "30 small")?;
     offline(fleet, (SPEC, template), "lint REPO --fact kubernetes=new", 2, "kubernetes=1.31")?;

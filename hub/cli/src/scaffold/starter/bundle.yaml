@@ -7,7 +7,6 @@ metadata:
 spec:
   namespace: hello                 # created if it is missing
   restartOnChange: all             # Pods restart when a ConfigMap or Secret of this folder changes
-  render: {kubeVersion: cluster}   # a chart sees each cluster's Kubernetes version
   variables:                       # only these names are replaced in the manifests
     replicas: {default: 1}
   targets:

@@ -211,7 +211,8 @@ pub struct RenderSpec {
     /// Run a playbook on host spokes, instead of applying objects to Kubernetes clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ansible: Option<AnsibleSpec>,
-    /// Kubernetes version to render charts for, or `cluster` for each cluster's minor version.
+    /// Kubernetes version to render charts for, instead of each cluster's minor version. `cluster` follows that too,
+    /// and holds a cluster whose reported version changes a secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("anyOf" = [{"const": "cluster"}, {"type": ["string", "null"]}]))]
     pub kube_version: Option<String>,
@@ -221,8 +222,9 @@ pub struct RenderSpec {
     /// Names of credentials by repository URL, for chart dependencies and Kustomize's `helmCharts`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub chart_credentials: BTreeMap<String, String>,
-    /// Check every set of late values, even if the bundle has more than 1,000. Each costs a rendering.
+    /// Has no effect. Stored catalogs and the commits of earlier releases have it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(skip)]
     pub check_all_values: bool,
 }
 
@@ -264,7 +266,7 @@ pub struct HelmSpec {
     /// Inline values. They take precedence over `valuesFiles`.
     #[serde(default)]
     pub values: serde_json::Map<String, Json>,
-    /// How to handle `lookup` calls in templates.
+    /// How to handle `lookup` calls in templates. Unless it is set, a chart may look up only objects that it names.
     #[serde(default)]
     pub lookup: Lookup,
     /// URL of the chart's archive (`https://…`), instead of `chart`, `repo` and `version`.

@@ -34,6 +34,8 @@ pub(super) fn mark(input: &RenderInput, rendered: &mut Rendered, controls: &[Ren
         }
         // A generated name ends with a hash of the content, and is shown in any case.
         paths.remove("/metadata/name");
+        // Only a template has the digest of its certificates there.
+        paths.remove(&child("/metadata/annotations", proto_model::generated::GENERATED));
         if paths.is_empty() && !controls.is_empty() {
             continue;
         }

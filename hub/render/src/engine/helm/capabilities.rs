@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_desired::desired::{Helm, RenderInput};
+use hub_desired::desired::Helm;
 use hub_desired::source::catalog::Defect;
 use hub_desired::source::yaml;
 use serde_json::Value as Json;
@@ -23,18 +23,6 @@ pub(super) struct Capabilities {
     checked_apis: BTreeMap<String, BTreeSet<String>>,
     /// Whether a template uses the list in another way than `Has` with a literal.
     checks_dynamically: bool,
-}
-
-/// Points to `kubeVersion: cluster` if a template reads the version.
-pub(super) fn version_note(input: &RenderInput, helm: &Helm, chart: &Chart) -> Option<Defect> {
-    let reads = |bytes: &[u8]| input.notes_version && String::from_utf8_lossy(bytes).contains(".KubeVersion");
-    let (path, _) = chart.templates().find(|(_, bytes)| reads(bytes))?;
-    let message = format!(
-        "the chart reads the Kubernetes version, and sees {} in every cluster; set render.kubeVersion to `cluster`, \
-         or to a version",
-        helm.kube_version
-    );
-    Some(chart.defect(path, 0, message).as_note())
 }
 
 impl Capabilities {
@@ -136,7 +124,7 @@ impl Capabilities {
 }
 
 /// The quoted string at the start of a text.
-fn literal(text: &str) -> Option<&str> {
+pub(super) fn literal(text: &str) -> Option<&str> {
     Some(text.trim_start().strip_prefix('"')?.split_once('"')?.0)
 }
 

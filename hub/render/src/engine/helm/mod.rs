@@ -7,7 +7,9 @@ mod chart;
 mod dependencies;
 mod diagnostics;
 mod guard;
+mod kube_version;
 mod links;
+mod lookups;
 mod metadata;
 mod revision;
 mod scan;
@@ -18,9 +20,10 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-use hub_desired::desired::{Chart as Where, Helm, RenderInput, Values, read_chart_file, sops};
+use hub_desired::desired::{
+    Chart as Where, Engine, Helm, KubeVersionSource, RenderInput, Values, read_chart_file, sops,
+};
 use hub_desired::source::catalog::Defect;
-use hub_desired::source::catalog::spec::Lookup;
 use hub_desired::source::yaml::Data;
 
 use crate::engine::input::{self, Files, Read, archive_path, below};
@@ -49,23 +52,15 @@ pub(crate) fn objects(
     notes: &mut Vec<Defect>,
     generated: &mut GeneratedValues,
 ) -> Result<Vec<Manifest>, RenderError> {
-    let location = match &helm.chart {
-        Where::Folder(folder) => ChartLocation::Folder(folder.clone()),
-        Where::Archive { digest, .. } => ChartLocation::Archive(archive_path(digest)),
-    };
+    let location = location(helm);
     let (ChartLocation::Folder(file) | ChartLocation::Archive(file)) = &location;
     runner.programs.require(Tool::Helm, file)?;
-    // Archives and values files are checked for Git LFS pointers now, and other files once `.helmignore` is known.
-    let files = input::collect(input, read, |path| {
-        path.ends_with(".tgz") || helm.values_files.iter().any(|item| item == path)
-    })?;
-    let own = own_files(&location, &files, read)?;
-    let mut chart = dependencies::assemble(location.clone(), own, &files, &pinned_dependencies(input, read)?, notes)?;
+    let (mut chart, files) = load(input, helm, read, notes)?;
     links::reject_used(input, helm, &chart, &files)?;
     reject_lfs_pointers(&chart)?;
     reject_ciphertext(helm, &chart, &files)?;
-    check_lookups(helm, &chart, notes)?;
-    notes.extend(capabilities::version_note(input, helm, &chart));
+    // An entry of `helmCharts` has no `lookup` setting, and Kustomize itself reads no cluster either.
+    let may_look_up = lookups::check_setting(helm, &chart, notes)? && matches!(input.engine, Engine::Helm(_));
     notes.extend(upgrade_note(&chart));
     let mut capabilities = Capabilities::of(helm, &chart);
     if capabilities.may_need_crds() {
@@ -94,16 +89,56 @@ pub(crate) fn objects(
     let mut objects = parse(&first_output, &chart, notes)?;
     notes.extend(capabilities.missing_note(&chart));
     if input.instance.is_none() {
-        notes.extend(revision::notes(&chart, &objects, |replaced| {
-            write_chart(&work_dir, &chart, replaced).ok()?;
-            parse(&run_with(&capabilities).ok()?, &chart, &mut Vec::new()).ok()
-        }));
+        let run_replaced = |replaced: &BTreeMap<String, String>| {
+            write_chart(&work_dir, &chart, replaced)?;
+            run_with(&capabilities)
+        };
+        let parse_replaced =
+            |replaced: &BTreeMap<String, String>| parse(&run_replaced(replaced).ok()?, &chart, &mut Vec::new()).ok();
+        notes.extend(revision::notes(&chart, &objects, parse_replaced));
+        if may_look_up
+            && let Some(defect) = lookups::check_reached(helm, &chart, &objects, run_replaced).map_err(explain)?
+        {
+            return Err(vec![defect].into());
+        }
     }
     if let Some(second_output) = second_output.filter(|second| *second != first_output) {
         let second = parse(&second_output, &chart, &mut Vec::new())?;
         notes.extend(crate::generated::mask(&mut objects, &second, generated).map_err(|defect| vec![defect])?);
     }
     Ok(objects)
+}
+
+/// Whether the chart is to follow each cluster's Kubernetes version, and can see it. The rendering reports a chart that
+/// does not load.
+pub(crate) fn needs_cluster_version(input: &RenderInput, helm: &Helm, read: Read<'_>) -> bool {
+    helm.kube_version_source != KubeVersionSource::Fixed
+        && load(input, helm, read, &mut Vec::new())
+            .is_ok_and(|(chart, files)| kube_version::is_read(input, helm, &chart, &files))
+}
+
+fn location(helm: &Helm) -> ChartLocation {
+    match &helm.chart {
+        Where::Folder(folder) => ChartLocation::Folder(folder.clone()),
+        Where::Archive { digest, .. } => ChartLocation::Archive(archive_path(digest)),
+    }
+}
+
+/// The chart with its dependencies, and all files of the input.
+fn load(
+    input: &RenderInput,
+    helm: &Helm,
+    read: Read<'_>,
+    notes: &mut Vec<Defect>,
+) -> Result<(Chart, Files), RenderError> {
+    let location = location(helm);
+    // Archives and values files are checked for Git LFS pointers now, and other files once `.helmignore` is known.
+    let files = input::collect(input, read, |path| {
+        path.ends_with(".tgz") || helm.values_files.iter().any(|item| item == path)
+    })?;
+    let own = own_files(&location, &files, read)?;
+    let chart = dependencies::assemble(location, own, &files, &pinned_dependencies(input, read)?, notes)?;
+    Ok((chart, files))
 }
 
 /// The chart's files, without those of pinned dependencies.
@@ -219,25 +254,6 @@ fn reject_lfs_pointers(chart: &Chart) -> Result<(), Vec<Defect>> {
 
 fn calls(bytes: &[u8], message: &[&'static str]) -> Vec<(u32, &'static str)> {
     scan::calls(&String::from_utf8_lossy(bytes), message)
-}
-
-fn check_lookups(helm: &Helm, chart: &Chart, notes: &mut Vec<Defect>) -> Result<(), Vec<Defect>> {
-    let found = |message: &'static str| {
-        chart.templates().flat_map(move |(path, bytes)| {
-            calls(bytes, &["lookup"]).into_iter().map(move |(line, _)| chart.defect(path, line, message.into()))
-        })
-    };
-    if helm.lookup == Lookup::Refuse {
-        let defects: Vec<Defect> =
-            found("the template calls lookup, but the bundle has `lookup: refuse`; set `lookup: empty` to allow it")
-                .collect();
-        return ok_if_empty(defects);
-    }
-    if !helm.is_lookup_explicit {
-        let message = "lookup returns nothing, as with `helm template`; pass existing objects through values if needed";
-        notes.extend(found(message).next().map(Defect::as_note));
-    }
-    Ok(())
 }
 
 fn upgrade_note(chart: &Chart) -> Option<Defect> {

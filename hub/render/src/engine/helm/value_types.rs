@@ -1,6 +1,6 @@
 //! Finds the type that a chart expects for a value, in its schema or else in its defaults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::source::yaml;
 use regex::Regex;
@@ -16,6 +16,8 @@ const SUBSCHEMAS_MAX: usize = 200;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ValueType {
     Boolean,
+    /// A switch that also takes words such as `auto`.
+    BooleanOrText,
     Text,
     Number,
 }
@@ -46,6 +48,24 @@ impl<'a> ValueTypes<'a> {
             };
             readers.iter().find_map(&mut defaults)
         })
+    }
+
+    /// Whether `true` or `false` is a boolean at a place for which the chart has no type. It is if a template reads that
+    /// value. If the chart only passes it on, it keeps the type of its variable, except where Kubernetes takes only text.
+    pub(super) fn takes_boolean(&self, path: &[String], is_boolean: bool) -> bool {
+        let mut keys = path.iter().rev().filter(|step| step.parse::<usize>().is_err());
+        let (Some(key), parent) = (keys.next(), keys.next()) else { return is_boolean };
+        let texts = Vec::from_iter(self.chart.templates().map(|(_, bytes)| String::from_utf8_lossy(bytes)));
+        let actions = texts.iter().flat_map(|text| text.split("{{").skip(1)).filter_map(|rest| rest.split("}}").next());
+        let reading = Vec::from_iter(actions.clone().filter(|action| names(action, key)));
+        let compares_text = |action: &&str| action.contains("\"true\"") || action.contains("\"false\"");
+        // Nearly every chart reads the `value` of some environment variable.
+        if key != "value" && !reading.is_empty() {
+            return !reading.iter().all(compares_text);
+        }
+        let collection = if path.last() == Some(key) { parent.unwrap_or(key) } else { key };
+        let is_iterated = || actions.clone().any(|action| action.contains("range ") && names(action, collection));
+        !holds_only_text(collection) && (is_boolean || is_iterated())
     }
 
     /// Whether a value is a `condition` or a tag of a chart's dependency. Helm ignores text there.
@@ -94,6 +114,30 @@ impl<'a> ValueTypes<'a> {
     }
 }
 
+/// Whether an action of a template has this key as a field or in quotes.
+fn names(action: &str, key: &str) -> bool {
+    let continues = |rest: &str| rest.starts_with(|next: char| next == '_' || next.is_alphanumeric());
+    action.split(&format!(".{key}")).skip(1).any(|rest| !continues(rest)) || action.contains(&format!("\"{key}\""))
+}
+
+/// Whether a map or list is named like a field of Kubernetes that has no booleans, as `podLabels` and `extraEnv` are.
+fn holds_only_text(key: &str) -> bool {
+    const ENDINGS: [&str; 10] = [
+        "annotations",
+        "labels",
+        "selector",
+        "tolerations",
+        "env",
+        "envs",
+        "envvars",
+        "environment",
+        "args",
+        "command",
+    ];
+    let lower = key.to_lowercase();
+    ENDINGS.iter().any(|ending| lower.ends_with(ending)) || ["data", "stringdata"].contains(&lower.as_str())
+}
+
 fn in_defaults(value: &Json, path: &[String]) -> Option<ValueType> {
     match (value, path.split_first()) {
         (Json::Object(map), Some((key, rest))) => in_defaults(map.get(key)?, rest),
@@ -123,7 +167,11 @@ fn in_schema(root: &Json, path: &[String]) -> Option<ValueType> {
         _ => None,
     });
     let listed = schemas.iter().filter_map(|schema| schema["enum"].as_array()).flatten();
-    named.chain(listed.filter_map(|value| in_defaults(value, &[]))).min()
+    let all: BTreeSet<ValueType> = named.chain(listed.filter_map(|value| in_defaults(value, &[]))).collect();
+    match all.first()? {
+        ValueType::Boolean if all.contains(&ValueType::Text) => Some(ValueType::BooleanOrText),
+        first => Some(*first),
+    }
 }
 
 fn member<'s>(schema: &'s Json, key: &str) -> Option<&'s Json> {

@@ -1,7 +1,7 @@
 //! Prepares the files for Helm's `--values`. One without a reference is passed on byte for byte, and the others keep
 //! their documents, so that Helm merges them by its own rules.
 
-use hub_desired::desired::{Helm, RenderInput, Values};
+use hub_desired::desired::{ASSUMED_PREFIX, Helm, RenderInput, Values};
 use hub_desired::source::catalog::Defect;
 use hub_desired::source::yaml;
 use proto_model::Value;
@@ -12,6 +12,9 @@ use super::value_types::{ValueType, ValueTypes};
 use crate::engine::early_binding::EarlyVariables;
 use crate::engine::input::Files;
 use crate::error::at_file;
+
+/// From here on, a template prints a number with an exponent.
+const PLAIN_NUMBER_LIMIT: u32 = 1_000_000;
 
 /// In the order of their precedence, lowest first.
 pub(super) fn prepare(
@@ -72,56 +75,95 @@ impl Binder<'_> {
             let steps = pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~"));
             locate(&Vec::from_iter(steps), reason)
         })?;
-        self.keep_types(written, &mut bound, &mut Vec::new(), locate);
+        self.keep_types(written, &mut bound, &mut Vec::new(), locate)?;
         Ok(bound)
     }
 
-    fn keep_types(&mut self, written: &Json, bound: &mut Json, path: &mut Vec<String>, locate: Locate<'_>) {
+    fn keep_types(
+        &mut self,
+        written: &Json,
+        bound: &mut Json,
+        path: &mut Vec<String>,
+        locate: Locate<'_>,
+    ) -> Result<(), Defect> {
         let members: Vec<(String, &Json, &mut Json)> = match (written, bound) {
-            (Json::String(text), bound) => {
-                let advice = whole_reference(text).and_then(|name| self.keep_type(name, bound, path));
-                let note =
-                    advice.map(|advice| locate(path, format!("{} gets text, {advice}", path.join("."))).as_note());
-                return self.notes.extend(note);
-            }
+            (Json::String(text), bound) if *bound != *written => return self.keep_type(text, bound, path, locate),
             (_, Json::Object(map)) => map.iter_mut().map(|(key, item)| (key.clone(), &written[key], item)).collect(),
             (_, Json::Array(items)) => {
                 items.iter_mut().enumerate().map(|(index, item)| (index.to_string(), &written[index], item)).collect()
             }
-            _ => return,
+            _ => return Ok(()),
         };
         for (step, written, bound) in members {
             path.push(step);
-            self.keep_types(written, bound, path, locate);
+            self.keep_types(written, bound, path, locate)?;
             path.pop();
         }
+        Ok(())
     }
 
-    /// Restores a boolean where the chart has one. Returns advice if the value stays text and probably should not.
-    fn keep_type(&mut self, name: &str, bound: &mut Json, path: &[String]) -> Option<String> {
-        let value = self.input.early.0.get(name)?;
-        let text = bound.as_str()?;
-        let is_late = self.input.late.as_ref().is_some_and(|late| late.names.contains_key(name));
-        // These may be placeholders.
-        let is_unknown = is_late || self.input.supplied.contains(name);
-        let flag = text.parse::<bool>().ok();
-        let (problem, form) = match self.types.at(path) {
-            // Late values carry no type. Their check must fail if the chart treats the boolean unlike the placeholder.
-            Some(ValueType::Boolean) if matches!(value, Value::Bool(_)) || is_late && flag.is_some() => {
-                *bound = flag?.into();
-                return None;
+    /// Gives the text of a reference the type that the chart has there, because a template takes any text as true.
+    fn keep_type(
+        &mut self,
+        written: &str,
+        bound: &mut Json,
+        path: &[String],
+        locate: Locate<'_>,
+    ) -> Result<(), Defect> {
+        let Some(text) = bound.as_str().map(str::to_owned) else { return Ok(()) };
+        let (place, name) = (path.join("."), whole_reference(written));
+        let is_boolean = matches!(name.and_then(|name| self.input.early.0.get(name)), Some(Value::Bool(_)));
+        let late = self.input.late.as_ref().filter(|late| name.is_some_and(|name| late.names.contains_key(name)));
+        let is_assumed =
+            text.starts_with(ASSUMED_PREFIX) && name.is_some_and(|name| self.input.supplied.contains(name));
+        let number = text.parse::<i32>().ok().filter(|number| number.to_string() == text);
+        // A late value stays text like its placeholder, unless a template could take it as false.
+        let number =
+            number.filter(|number| number.unsigned_abs() < PLAIN_NUMBER_LIMIT && (late.is_none() || *number == 0));
+        let (outcome, form) = match (self.types.at(path), text.parse::<bool>(), number) {
+            (Some(ValueType::Boolean | ValueType::BooleanOrText), Ok(flag), _) => {
+                *bound = flag.into();
+                if is_boolean || late.is_some() {
+                    return Ok(());
+                }
+                ("gets a boolean, because the chart has one there", "bool")
             }
-            Some(ValueType::Boolean) => ("but the chart has a boolean there", "bool"),
-            None if flag == Some(false) => ("and a template takes \"false\" as true", "bool"),
-            Some(ValueType::Number) if is_unknown || text.parse::<i64>().is_ok() => {
-                ("but the chart has a number there", "int")
+            (Some(ValueType::Boolean), ..) if is_assumed => {
+                *bound = true.into();
+                ("gets a boolean, because the chart has one there", "bool")
             }
-            Some(ValueType::Number) if text.parse::<serde_json::Number>().is_ok() => {
-                ("but the chart has a number there", "json")
+            // The placeholder. Each real value is compared with its output.
+            (Some(ValueType::Boolean), ..)
+                if late.is_some_and(|late| late.clusters.values().flatten().all(|real| *real != text)) =>
+            {
+                return Ok(());
             }
-            _ => return None,
+            (Some(ValueType::Boolean), ..) => {
+                let message = format!(
+                    "{place} gets text other than true or false, but the chart has a boolean there; correct the variable, \
+                     or write the value itself in an override"
+                );
+                return Err(locate(path, message));
+            }
+            (None, Ok(flag), _) if self.types.takes_boolean(path, is_boolean) => {
+                *bound = flag.into();
+                ("gets a boolean, although the chart has no default for it", "bool")
+            }
+            (Some(ValueType::Number), _, Some(number)) => {
+                *bound = number.into();
+                ("gets a number, because the chart has one there", "int")
+            }
+            (Some(ValueType::Number), ..) if late.is_some() || is_assumed || text.parse::<i64>().is_ok() => {
+                ("gets text, but the chart has a number there", "int")
+            }
+            (Some(ValueType::Number), ..) if text.parse::<serde_json::Number>().is_ok() => {
+                ("gets text, but the chart has a number there", "json")
+            }
+            _ => return Ok(()),
         };
-        Some(format!("{problem}; write ${{{name}|{form}}}"))
+        let note = name.map(|name| locate(path, format!("{place} {outcome}; write ${{{name}|{form}}}")).as_note());
+        self.notes.extend(note);
+        Ok(())
     }
 }
 

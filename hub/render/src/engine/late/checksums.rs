@@ -6,7 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use hub_desired::desired::{LateValues, RenderInput};
+use hub_desired::desired::{LateValues, RenderInput, listed_name};
+use hub_desired::source::catalog::Defect;
 use hub_desired::source::yaml::{Data, Node};
 use proto_model::generated::GENERATED;
 use proto_model::{Settings, bind};
@@ -59,8 +60,13 @@ impl Places {
     }
 }
 
-/// Appends references to the checksums that change with each variable, and notes those that reveal a value.
-pub(super) fn follow(shared: &mut Shared, late: &LateValues, by_variable: &[BTreeSet<Field>], input: &RenderInput) {
+/// Appends references to the checksums that change with each variable, and refuses those that would reveal a value.
+pub(super) fn follow(
+    shared: &mut Shared,
+    late: &LateValues,
+    by_variable: &[BTreeSet<Field>],
+    input: &RenderInput,
+) -> Result<(), Vec<Defect>> {
     let settings = &input.settings;
     let (binds, places) = (&settings.binds, Places::of(&shared.objects, settings));
     let names_in =
@@ -103,15 +109,17 @@ pub(super) fn follow(shared: &mut Shared, late: &LateValues, by_variable: &[BTre
             continue;
         }
         shared.checksums.extend(followed);
-        for name in revealed {
+        // The name and the labels of a cluster are no secrets.
+        if let Some(name) = revealed.into_iter().find(|name| listed_name(name) != bind::CLUSTER) {
             let message = format!(
-                "{}: a checksum annotation shows variable {name} in plain text, which no other field outside a Secret \
-                 does; if the value is confidential, remove `late: true` from it",
+                "{}: a checksum annotation would show variable {name} in plain text, which no other field outside a \
+                 Secret does; remove `late: true` from it",
                 object.display_name()
             );
-            shared.notes.push(at_file(&object.file, message).as_note());
+            return Err(vec![at_file(&object.file, message)]);
         }
     }
+    Ok(())
 }
 
 fn visit(node: &mut Node, pointer: String, each: &mut dyn FnMut(String, &mut String)) {

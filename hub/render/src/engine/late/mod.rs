@@ -129,7 +129,7 @@ impl Job<'_> {
                 Ok(checksums::among(self.differences(&shared, &values, &self.run_placeholders(&values)?)?.iter()))
             })?
         };
-        checksums::follow(&mut shared, self.late, &by_variable, self.input);
+        checksums::follow(&mut shared, self.late, &by_variable, self.input)?;
         samples.iter().zip(found).try_for_each(|(sample, found)| self.judge(&mut shared, sample, found))?;
         self.check(shared, &all)
     }
@@ -188,8 +188,7 @@ impl Job<'_> {
         let defect = |one: &Difference| one.defect(sample.cluster, &self.advice());
         let defects: Vec<Defect> = found.iter().filter(|one| !is_expected(one)).map(defect).collect();
         if !defects.is_empty() {
-            let refused = Some(RefusedValues { is_mismatch: true, ..refusal(sample) });
-            return Err(RenderError { refused, ..defects.into() });
+            return Err(RenderError { refused: Some(refusal(sample)), ..defects.into() });
         }
         shared.passed.insert(sample.values.to_vec());
         Ok(())
@@ -210,7 +209,7 @@ impl Job<'_> {
         }
         // The key covers contents because the file ids of a working tree are only paths.
         let contents: Vec<_> = self.input.all_files().filter_map(|file| (self.read)(&file.path)).collect();
-        let options = [self.runner.skips_schema, self.input.notes_version].map(u8::from);
+        let options = [u8::from(self.runner.skips_schema)];
         let head = [&self.late.shared.0[..], &options[..]];
         Some(Digest::of_parts(head.into_iter().chain(contents.iter().map(|bytes| &**bytes))))
     }
@@ -227,7 +226,7 @@ fn in_parallel<T: Send>(
 }
 
 fn refusal(sample: &Sample<'_>) -> RefusedValues {
-    RefusedValues { cluster: sample.cluster.to_owned(), values: sample.values.to_vec(), is_mismatch: false }
+    RefusedValues { cluster: sample.cluster.to_owned(), values: sample.values.to_vec() }
 }
 
 fn prefixed(mut error: RenderError, prefix: &str) -> RenderError {

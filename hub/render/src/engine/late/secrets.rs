@@ -23,9 +23,9 @@ pub(super) fn check_generated(
     input: &RenderInput,
     late: &LateValues,
     placeholders: &[String],
-    GeneratedValues(generated): &GeneratedValues,
+    generated: &GeneratedValues,
 ) -> Result<(), RenderError> {
-    let texts: Vec<String> = generated.iter().flat_map(|value| readable_forms(value)).collect();
+    let texts: Vec<String> = generated.texts.iter().flat_map(|value| readable_forms(value)).collect();
     for (name, placeholder) in late.names.keys().zip(placeholders) {
         let is_derived = |text: &String| text.contains(placeholder) || text.contains(BCRYPT_PREFIX);
         if input.late_secrets().any(|secret| secret == name) && texts.iter().any(is_derived) {

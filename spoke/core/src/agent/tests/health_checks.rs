@@ -105,3 +105,28 @@ fn unbound_claim_with_immediate_binding_is_not_healthy() {
     world.set_status("data", json!({"phase": "Bound"}));
     assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
+
+#[test]
+fn an_expired_generated_certificate_is_degraded_until_it_is_renewed() {
+    let secret = |day: u8| {
+        let mut params = rcgen::CertificateParams::default();
+        params.not_after = rcgen::date_time_ymd(2023, 11, day);
+        let pem = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+        let places = json!([["key", "/stringData/tls.crt", 0, pem.len()]]).to_string();
+        let mut secret = manifest("v1", "Secret", "tls");
+        secret["metadata"]["annotations"] = json!({proto_model::generated::GENERATED: places});
+        secret["stringData"] = json!({"tls.crt": pem});
+        [secret]
+    };
+    // Its clock starts at 22:13 on the 14th.
+    let mut world = World::new();
+    world.assign("main/web", Settings::default(), &secret(15));
+    world.advance(60 * 60 * 1_000);
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
+    world.advance(60 * 60 * 1_000);
+    let summary = world.summary("main/web");
+    assert!(summary.starts_with("Applied Degraded") && summary.contains("certificate has expired"), "{summary}");
+    world.assign("main/web", Settings::default(), &secret(30));
+    world.advance(5_000);
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
+}

@@ -78,7 +78,7 @@ impl<'a> BundleReconciler<'a> {
         bundle.queued_steps.clear();
         bundle.release.is_soaking =
             self.notice.is_some_and(|notice| notice.is_soaking && notice.release == bundle.release.state.id);
-        cross_checks::refresh(bundle, self.env.cx.server_version(), self.now);
+        cross_checks::refresh(bundle, self.env.cx.server_version(), self.env.cx.time());
         match self.ledger.entries.get(self.name) {
             _ if self.ledger.is_suspended(self.name) => self.reconcile_suspended(),
             _ if self.ledger.reverted(self.name).is_some() => self.reconcile_reverted(),

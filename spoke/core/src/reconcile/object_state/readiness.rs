@@ -26,7 +26,7 @@ pub(in crate::reconcile) struct Readiness {
     pub(crate) storage_class: StorageClassCheck,
     /// The Services that this webhook configuration calls have endpoints, or the wait timed out.
     pub(crate) endpoints_ready: bool,
-    /// Set for a Rollout, Canary or Plan.
+    /// Set for a Rollout, Canary or Plan, and for an expired certificate.
     pub(in crate::reconcile) cross_check: Option<Box<CrossCheck>>,
     /// Set for a k3s HelmChart.
     pub(in crate::reconcile) chart_job: Option<Box<ChartJob>>,

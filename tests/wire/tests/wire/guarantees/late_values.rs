@@ -1,8 +1,8 @@
 //! No cluster gets a shared rendering that differs from Helm's for its late values, by any route.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
-use super::shop::{AUTOMATIC, BUNDLES, MANUAL, Shop, cluster, single, stages};
+use super::shop::{AUTOMATIC, MANUAL, Shop, cluster, single, stages};
 
 const LATE: &str = "variables: {id: {late: true}}, render: {helm: {values: {id: '${id}', pilot: '^s[57]$'}}}";
 /// No sample foresees it, and the objects do not show the value.
@@ -80,18 +80,12 @@ fn rollback_takes_only_the_new_stores_that_pass_its_release() -> Result<()> {
 
 #[test]
 #[ignore = "needs Helm"]
-fn status_says_sampled_until_the_bundle_asks_for_the_full_check() -> Result<()> {
+fn a_large_bundle_is_checked_and_its_rollback_waits_for_no_check() -> Result<()> {
     let shop = with_pilots(&single(&LATE.replace("[57]", "[x]")), AUTOMATIC)?;
     declare_stores(&shop, 1_000)?;
-    shop.await_output("status s1", "bundle main/web are only sampled")?;
-    shop.write("README.md", "unrelated")?;
-    shop.push()?;
-    ensure!(shop.output("status s1")?.contains("are only sampled"));
-    shop.edit(BUNDLES, "render: {", "render: {checkAllValues: true, ")?;
     shop.release("2")?;
     shop.reaches(&["s1"], "2")?;
     shop.await_output("rollout list -o wide", "late values are checked for")?;
-    ensure!(!shop.output("status s1")?.contains("sampled"));
     shop.run("rollback web")?;
     shop.reaches(&["s1"], "1")
 }

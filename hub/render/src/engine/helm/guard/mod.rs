@@ -16,7 +16,7 @@
 mod functions;
 #[cfg(test)]
 mod tests;
-mod tokens;
+pub(super) mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

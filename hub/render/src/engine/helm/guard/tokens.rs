@@ -2,18 +2,18 @@
 
 /// A quoted string, a word such as `tpl` or `$.Values.a`, or one other character.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Token<'a> {
-    pub(super) text: &'a str,
+pub(crate) struct Token<'a> {
+    pub(crate) text: &'a str,
     /// The byte offset in the template.
-    pub(super) start: usize,
+    pub(crate) start: usize,
 }
 
 impl Token<'_> {
-    pub(super) fn end(&self) -> usize {
+    pub(crate) fn end(&self) -> usize {
         self.start + self.text.len()
     }
 
-    pub(super) fn is_word(&self) -> bool {
+    pub(crate) fn is_word(&self) -> bool {
         self.text.starts_with(is_in_word)
     }
 }
@@ -24,7 +24,7 @@ fn is_in_word(character: char) -> bool {
 
 /// The tokens of each action, without comments and trim markers; `None` if something is unterminated, or a name is not
 /// ASCII.
-pub(super) fn actions(template: &str) -> Option<Vec<Vec<Token<'_>>>> {
+pub(crate) fn actions(template: &str) -> Option<Vec<Vec<Token<'_>>>> {
     let (mut actions, mut start) = (Vec::new(), 0);
     while let Some(offset) = template[start..].find("{{") {
         start += offset + 2;
@@ -63,12 +63,12 @@ fn token_length(text: &str) -> Option<usize> {
 }
 
 /// The number of leading tokens that form one command of a pipeline.
-pub(super) fn command_length(tokens: &[Token<'_>]) -> usize {
+pub(crate) fn command_length(tokens: &[Token<'_>]) -> usize {
     length_until(tokens, |_| false)
 }
 
 /// The number of leading tokens that form one argument, such as `(include "a" .).b`.
-pub(super) fn argument_length(tokens: &[Token<'_>]) -> usize {
+pub(crate) fn argument_length(tokens: &[Token<'_>]) -> usize {
     length_until(tokens, |index| index > 0 && tokens[index - 1].end() < tokens[index].start)
 }
 
