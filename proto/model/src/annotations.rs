@@ -39,6 +39,10 @@ const FLUX_RECONCILE: &str = "kustomize.toolkit.fluxcd.io/reconcile";
 pub const POLICY_ANNOTATIONS: [&str; 9] =
     [PRUNE, APPLY, REPLACE, HOOK_DELETE, HELM_POLICY, ARGO_OPTIONS, FLUX_PRUNE, FLUX_APPLY, FLUX_FORCE];
 
+/// A file that keeps an object from being deleted has one of these in its text.
+pub const KEEP_WORDS: [&str; 8] =
+    [PRUNE, HELM_POLICY, FLUX_PRUNE, "Prune=false", "Delete=false", "Prune=confirm", "Delete=confirm", "onRemoval"];
+
 /// How to prune an object that was removed from its bundle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

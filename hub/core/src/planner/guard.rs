@@ -19,6 +19,7 @@ pub use explain::{FleetDeletions, exceeded_limits};
 use hub_desired::goal::Pair;
 use hub_desired::removals::{BundleGuard, Identities, Removals, UnapprovedMove};
 use hub_desired::source::catalog::Guard;
+pub use in_cluster::UnrenderedKeep;
 pub(super) use in_cluster::orphan_entries;
 pub(crate) use possible_transfer::possible_transfers;
 pub use possible_transfer::{PossibleTransfer, awaited_rendering, find_possible_transfer};
@@ -89,6 +90,11 @@ pub trait Facts {
     /// The template that the variable table of a pending goal names; `None` while the table is missing.
     fn pending_template(&self, _table: &Digest) -> Option<Digest> {
         None
+    }
+
+    /// Takes the digest of a head's defects, which are stored with its recent commits; `None` while they are missing.
+    fn unrendered_keeps(&self, _defects: &Digest) -> Option<Arc<[UnrenderedKeep]>> {
+        Some(Arc::default())
     }
 
     /// The bundles that a variant depends on; `None` while its body is missing.

@@ -50,7 +50,7 @@ impl fmt::Display for Limit {
             Self::Confirm { objects } => write!(f, "drover.dev/prune: confirm is on {}", counted(objects, "object")),
             Self::Unverified { objects } => write!(
                 f,
-                "{} may have been marked drover.dev/prune: keep in a skipped release that the hub no longer has",
+                "{} may have been marked drover.dev/prune: keep in a commit of which the hub has no rendering",
                 counted(objects, "object")
             ),
             Self::Fields { ref crd, ref paths } => {

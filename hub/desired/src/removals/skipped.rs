@@ -22,6 +22,8 @@ pub struct SkippedReleases {
     pub releases: Vec<Arc<Identities>>,
     /// Whether there are older ones, which the hub no longer has.
     pub has_gap: bool,
+    /// Whether a commit among them may have marked objects to be kept, and was not rendered.
+    pub has_unrendered_keep: bool,
 }
 
 impl SkippedReleases {
@@ -50,7 +52,7 @@ impl Removals {
                 Some(Prune::Confirm) => {
                     changed.get_or_insert_with(|| self.clone()).to_confirm.insert(id.clone());
                 }
-                None if skipped.has_gap && self.counts(id) => {
+                policy if (skipped.has_unrendered_keep || skipped.has_gap && policy.is_none()) && self.counts(id) => {
                     changed.get_or_insert_with(|| self.clone()).unverified.insert(id.clone());
                 }
                 _ => {}

@@ -237,7 +237,11 @@ fn the_last_skipped_declaration_decides() {
         (vec![None], true, (0, true)),
     ] {
         let release = |policy: &Option<Prune>| with_policies(&Vec::from_iter(policy.map(|policy| ("a", policy))));
-        let skipped = SkippedReleases { releases: history.iter().map(release).map(Arc::new).collect(), has_gap };
+        let skipped = SkippedReleases {
+            releases: history.iter().map(release).map(Arc::new).collect(),
+            has_gap,
+            has_unrendered_keep: false,
+        };
         let found = removals.after_skipping(&skipped, false).unwrap_or_else(|| removals.clone());
         assert_eq!((found.kept.len(), found.is_protected(&Guard::default())), expected, "{history:?} {has_gap}");
     }

@@ -29,6 +29,10 @@ impl Facts for StatusStore {
         self.bodies.object_set(variant)
     }
 
+    fn unrendered_keeps(&self, defects: &Digest) -> Option<Arc<[hub_core::planner::guard::UnrenderedKeep]>> {
+        self.bodies.unrendered_keeps(defects)
+    }
+
     fn pending_template(&self, table: &Digest) -> Option<Digest> {
         self.bodies.pending_template(table)
     }

@@ -8,6 +8,7 @@ use std::hash::Hash;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use hub_core::planner::guard::UnrenderedKeep;
 use hub_core::planner::guard::{Facts, ObjectSet};
 use hub_core::sync::session::Variants;
 use hub_desired::desired::VariantMeta;
@@ -67,6 +68,7 @@ pub(crate) struct BodyCache {
     objects: Cache<Digest, Objects>,
     identities: Cache<Pair, Arc<Identities>>,
     reported: Cache<Digest, Arc<Identities>>,
+    unrendered_keeps: Cache<Digest, Arc<[UnrenderedKeep]>>,
     parts: Cache<(Digest, Option<Digest>), EncodeOnce>,
 }
 
@@ -88,6 +90,7 @@ impl BodyCache {
             objects: Cache::new(bytes),
             identities: Cache::new(bytes),
             reported: Cache::new(bytes),
+            unrendered_keeps: Cache::new(bytes),
             parts: Cache::new(limits::SHARED_PARTS_BYTES_MAX),
         }
     }
@@ -326,6 +329,14 @@ impl Facts for BodyCache {
 
     fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
         self.summary(variant)?.object_set
+    }
+
+    fn unrendered_keeps(&self, defects: &Digest) -> Option<Arc<[UnrenderedKeep]>> {
+        self.unrendered_keeps.get_or(*defects, || {
+            let found = super::commit_notes::unrendered_keeps(&self.defects(defects)?.commits);
+            let bytes = found.len() * 256 + 128;
+            Some((found.into(), bytes))
+        })
     }
 
     fn pending_template(&self, table: &Digest) -> Option<Digest> {

@@ -6,6 +6,7 @@ pub(crate) mod range;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_core::planner::guard::UnrenderedKeep;
 use hub_core::state::Fleet;
 use hub_desired::feature::Feature;
 use hub_git::CommitInfo;
@@ -35,6 +36,9 @@ pub struct CommitNote {
     /// The ImagePolicies that it updates; empty unless the hub wrote it. From level 11.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub image_policies: BTreeSet<String>,
+    /// Whether it may keep an object that the head of its push no longer has. The hub has not rendered it.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub may_keep_objects: bool,
 }
 
 /// A head and the commits that came with it.
@@ -60,6 +64,22 @@ pub fn pushed_with<'a>(notes: &'a [CommitNote], head: &str) -> &'a [CommitNote] 
     let from = notes.iter().position(|note| note.id == head).and_then(|at| notes.get(at..)).unwrap_or_default();
     let intermediate = from.iter().skip(1).take_while(|note| note.is_intermediate).count();
     from.get(..=intermediate).unwrap_or_default()
+}
+
+/// The commits among `notes` that may keep objects, each by the head that it came with.
+pub(crate) fn unrendered_keeps(notes: &[CommitNote]) -> Vec<UnrenderedKeep> {
+    let mut found = Vec::new();
+    let mut head = "";
+    for note in notes {
+        if !note.is_intermediate {
+            head = &note.id;
+        }
+        if note.may_keep_objects {
+            let bundles = note.is_contiguous.then(|| note.bundles.clone());
+            found.push(UnrenderedKeep { head: head.to_owned(), bundles });
+        }
+    }
+    found
 }
 
 /// The notes to store with a head: those of its push, then those of `earlier` that belong to a retained release.

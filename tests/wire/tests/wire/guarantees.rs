@@ -5,6 +5,7 @@ mod configs;
 mod cover;
 mod gates;
 mod isolation;
+mod kept_objects;
 mod late_values;
 mod newcomers;
 mod rerendering;

@@ -13,10 +13,18 @@ use proto_model::{Identity, Permit, crd};
 use super::{Facts, identities};
 use crate::state::{Bundle, ClusterId, Fleet};
 
+/// A commit that may have marked objects to be kept. The hub has not rendered it, because it came with a newer head.
+#[derive(Clone, Debug)]
+pub struct UnrenderedKeep {
+    pub head: String,
+    /// The bundles that it touches; `None` if they are unknown.
+    pub bundles: Option<BTreeSet<String>>,
+}
+
 pub(super) fn correct(
     fleet: &Fleet,
     facts: &dyn Facts,
-    bundle: &Bundle,
+    (name, bundle): (&str, &Bundle),
     cluster: ClusterId,
     removals: &mut Arc<Removals>,
 ) {
@@ -30,7 +38,7 @@ pub(super) fn correct(
     if !removals.objects.is_empty()
         && let Some(assigned) = fleet.assigned(bundle, cluster)
         && let Some(safer) =
-            removals.after_skipping(&skipped_releases(fleet, facts, bundle, cluster, assigned), is_removal)
+            removals.after_skipping(&skipped_releases(fleet, facts, (name, bundle), cluster, assigned), is_removal)
     {
         *removals = Arc::new(safer);
     }
@@ -46,12 +54,14 @@ pub(super) fn correct(
 fn skipped_releases(
     fleet: &Fleet,
     facts: &dyn Facts,
-    bundle: &Bundle,
+    (name, bundle): (&str, &Bundle),
     cluster: ClusterId,
     assigned: Pair,
 ) -> SkippedReleases {
     let skipped = fleet.delivery().skipped_pairs(bundle, cluster, assigned);
-    let mut found = SkippedReleases { releases: Vec::new(), has_gap: skipped.has_gap };
+    let commit = fleet.delivery().assigned_commit(bundle, cluster).unwrap_or_default();
+    let has_unrendered_keep = has_unrendered_keep(fleet, facts, name, commit);
+    let mut found = SkippedReleases { releases: Vec::new(), has_gap: skipped.has_gap, has_unrendered_keep };
     for pair in skipped.pairs {
         let variant = if pair.is_withheld() { facts.pending_template(&pair.variables) } else { Some(pair.variant) };
         let Some(variant) = variant else { continue };
@@ -62,6 +72,17 @@ fn skipped_releases(
         }
     }
     found
+}
+
+/// Whether the bundle has an [`UnrenderedKeep`] after `commit`.
+fn has_unrendered_keep(fleet: &Fleet, facts: &dyn Facts, name: &str, commit: &str) -> bool {
+    let source = fleet.sources().get(name.split('/').next().unwrap_or_default());
+    let Some(head) = source.and_then(|source| source.head.as_ref()) else { return false };
+    let Some(keeps) = facts.unrendered_keeps(&head.defects) else { return true };
+    keeps.iter().any(|keep| {
+        keep.bundles.as_ref().is_none_or(|bundles| bundles.contains(name))
+            && fleet.commit_order(name, &keep.head, commit).is_gt()
+    })
 }
 
 /// The entries of [`Permit::keep`] for the objects to orphan that the spoke would otherwise delete. Beyond the limit, it

@@ -82,7 +82,7 @@ impl<'a> RemovalCache<'a> {
     ) -> BTreeMap<u32, Arc<Removals>> {
         let mut all = self.with_transfers(name, bundle, clusters);
         for (cluster, removals) in all.iter_mut().filter(|(_, removals)| !removals.is_empty()) {
-            in_cluster::correct(self.fleet, self.facts, bundle, *cluster, removals);
+            in_cluster::correct(self.fleet, self.facts, (name, bundle), *cluster, removals);
         }
         all
     }

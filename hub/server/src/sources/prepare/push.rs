@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_desired::desired::{CommitInputs, VariantMeta};
+use proto_model::annotations::KEEP_WORDS;
 use tokio::task::spawn_blocking;
 
 use super::Preparer;
@@ -29,6 +30,7 @@ impl Preparer {
         let base = accepted.map(|accepted| accepted.commit.clone());
         let pushed = hub_git::pushed(&self.mirror, base.as_deref(), head, limits::PUSH_COMMITS_MAX).await;
         let pushed = pushed.unwrap_or_default();
+        let keeping = hub_git::with_short_lived_words(&self.mirror, &pushed.commits, head, &KEEP_WORDS).await;
         let current = (head.to_owned(), inputs);
         let mut known: KnownInputs = self.inputs.replace(current.clone()).into_iter().chain([current]).collect();
         let deadline = Instant::now() + Duration::from_secs(limits::PUSH_COMPARE_SECS_MAX);
@@ -45,6 +47,7 @@ impl Preparer {
             let bundles = spawn_blocking(compare).await.ok().flatten();
             notes.push(CommitNote {
                 is_intermediate: commit.id != head,
+                may_keep_objects: commit.id != head && keeping.as_ref().ok().is_none_or(|ids| ids.contains(&commit.id)),
                 is_contiguous: bundles.is_some(),
                 bundles: bundles.unwrap_or_default(),
                 ..CommitNote::new(&commit.id, commit.info)
