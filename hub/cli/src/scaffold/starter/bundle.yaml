@@ -6,7 +6,6 @@ metadata:
   name: hello
 spec:
   namespace: hello                 # created if it is missing
-  restartOnChange: all             # Pods restart when a ConfigMap or Secret of this folder changes
   variables:                       # only these names are replaced in the manifests
     replicas: {default: 1}
   targets:
