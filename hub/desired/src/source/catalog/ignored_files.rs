@@ -1,13 +1,14 @@
 //! Turns the declarations in files that are not read, such as `freeze.yaml`, into invalid declarations.
 //!
 //! They then have the effect of any other: the last valid version stays, a Bundle and the users of a RolloutPolicy are
-//! held, and a Freeze holds its clusters.
+//! held, and a Freeze holds its clusters. A VariableSet or HealthCheck also holds the bundles that it could apply to.
 
 use std::collections::BTreeSet;
 
-use super::Defect;
 use super::document::{self, Kind, ParsedDocument};
+use super::spec::BundleSpec;
 use super::validate::Finding;
+use super::{Declared, Defect};
 use crate::source::inventory::UNREAD_FILE;
 use crate::source::tree::is_declaration;
 use crate::source::yaml::{self, Document, Node};
@@ -28,6 +29,32 @@ pub(super) struct IgnoredDocuments<'a> {
     /// For the files that repeat a declaration of another file.
     pub(super) defects: Vec<Defect>,
     pub(super) unreadable: Vec<&'a str>,
+    pub(super) holds: Vec<Hold>,
+}
+
+/// An ignored declaration that would change or check other bundles.
+pub(super) struct Hold {
+    pub(super) defect: Defect,
+    /// The names in a VariableSet; `None` for a HealthCheck, which can apply to any bundle.
+    variables: Option<BTreeSet<String>>,
+}
+
+impl Hold {
+    fn of(path: &str, read: &ParsedDocument, root: &Node) -> Option<Self> {
+        let variables = match read.kind? {
+            Kind::HealthCheck => None,
+            Kind::VariableSet => {
+                let values = root.at(["spec", "variables"]).map(Node::to_json).unwrap_or_default();
+                Some(values.as_object()?.keys().cloned().collect())
+            }
+            _ => return None,
+        };
+        Some(Self { defect: Defect::new(path, read.line, message(path)), variables })
+    }
+
+    pub(super) fn applies_to(&self, bundle: &Declared<BundleSpec>) -> bool {
+        self.variables.as_ref().is_none_or(|names| names.iter().any(|name| bundle.spec.variables.contains_key(name)))
+    }
 }
 
 pub(super) fn message(path: &str) -> String {
@@ -52,12 +79,14 @@ impl<'a> IgnoredDocuments<'a> {
                 found.unreadable.extend((!file.is_sample).then_some(file.path));
                 continue;
             };
-            for read in documents.iter().filter_map(|document| rejected(file.path, document)) {
+            for document in &documents {
+                let Some(read) = rejected(file.path, document) else { continue };
                 let key = read.kind.zip(read.name.clone());
                 if file.is_sample && !key.as_ref().is_some_and(|(kind, name)| was_declared(*kind, name)) {
                     continue;
                 }
                 if key.is_none_or(|key| declared.insert(key)) {
+                    found.holds.extend(Hold::of(file.path, &read, &document.root));
                     found.invalid.push((file.path, read));
                 } else if !file.is_sample {
                     found.defects.push(Defect::new(file.path, 0, message(file.path)));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::document::{self, Item, Kind, ParsedDocument};
 use super::folders::Expansion;
-use super::ignored_files::{self, IgnoredDocuments, IgnoredFile};
+use super::ignored_files::{self, Hold, IgnoredDocuments, IgnoredFile};
 use super::spec::May;
 use super::validate::{Finding, Severity};
 use super::{Catalog, DEFAULT_POLICY, Declared, Defect, full_name, notifications, references, sanitize, slips};
@@ -77,6 +77,7 @@ pub fn parse_with_ignored(
         unreadable: BTreeMap::new(),
         invalid_freeze: None,
         invalid_policies: BTreeMap::new(),
+        ignored_holds: Vec::new(),
     };
     let mut used = BTreeMap::new();
     for (path, file) in snapshot.files.iter().filter(|(path, _)| is_declaration(path)) {
@@ -119,7 +120,7 @@ pub fn parse_with_ignored(
     builder.defects.extend(super::admission::drop_outside_root(&mut builder.catalog));
     slips::close_misspelt_limits(&mut builder.catalog, &mut builder.defects);
     builder.defects.extend(super::freeze::notes(&builder.catalog));
-    references::check(&mut builder.catalog, builder.last, source, &builder.invalid_policies, &mut builder.defects);
+    builder.check_references();
     builder.catalog.invalid_policies = builder.invalid_policies.into_keys().collect();
     notifications::check_references(&mut builder.catalog, builder.last, &mut builder.defects);
     super::image_policies::check_permissions(&mut builder.catalog, &mut builder.defects);
@@ -179,6 +180,7 @@ struct CatalogBuilder<'a> {
     invalid_freeze: Option<(String, u32)>,
     /// The first defect of each rejected RolloutPolicy, by name.
     invalid_policies: BTreeMap<String, Defect>,
+    ignored_holds: Vec<Hold>,
 }
 
 impl<'a> CatalogBuilder<'a> {
@@ -205,6 +207,7 @@ impl<'a> CatalogBuilder<'a> {
         let declared = documents.iter().filter_map(|(_, read)| read.kind.zip(read.name.clone())).collect();
         let found = IgnoredDocuments::of(files, declared, |kind, name| self.last_file(kind, name).is_some());
         self.defects.extend(found.defects);
+        self.ignored_holds = found.holds;
         for path in found.unreadable {
             self.reject_file(path, 0, &ignored_files::message(path));
         }
@@ -514,6 +517,11 @@ impl<'a> CatalogBuilder<'a> {
             self.defects.insert(Defect::new(&file, line, message).with_held_bundle(&name));
             self.hold(name, format!("{file}:{line}: {message}"));
         }
+    }
+
+    fn check_references(&mut self) {
+        let slips = slips::of_bundles(&self.catalog, &self.ignored_holds);
+        references::check(&mut self.catalog, self.last, self.source, &self.invalid_policies, slips, &mut self.defects);
     }
 
     fn keep_freezes(&mut self) {

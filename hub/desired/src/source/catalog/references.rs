@@ -13,18 +13,18 @@ use crate::source::yaml::unknown;
 /// against every bundle.
 const SUGGESTION_COMPARISONS_MAX: usize = 1_000_000;
 
-/// Holds the bundles with invalid references, restoring their last valid version from `last`.
+/// Holds the bundles with invalid references or `slips`, restoring their last valid version from `last`.
 pub(super) fn check(
     catalog: &mut Catalog,
     last: &Catalog,
     source: &str,
     invalid_policies: &BTreeMap<String, Defect>,
+    mut slips: BTreeMap<String, Vec<Defect>>,
     defects: &mut BTreeSet<Defect>,
 ) {
     let known: BTreeSet<&String> = catalog.bundles.keys().chain(catalog.held.keys()).collect();
     let cyclic = find_cycles(&catalog.bundles);
     let successors = successors(catalog, last);
-    let mut slips = super::slips::of_bundles(catalog);
     let mut held = Vec::new();
     for (qualified_name, item) in &catalog.bundles {
         if catalog.held.contains_key(qualified_name) {

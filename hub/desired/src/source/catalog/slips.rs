@@ -4,6 +4,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::ignored_files::Hold;
 use super::known_labels::KnownLabels;
 use super::spec::{BundleSpec, RolloutPolicySpec};
 use super::{Catalog, DEFAULT_POLICY, Declared, Defect};
@@ -25,7 +26,7 @@ pub(crate) fn unused_policies(catalog: &Catalog) -> Vec<&Declared<RolloutPolicyS
 }
 
 /// The defects that hold bundles, by their full names.
-pub(super) fn of_bundles(catalog: &Catalog) -> BTreeMap<String, Vec<Defect>> {
+pub(super) fn of_bundles(catalog: &Catalog, ignored: &[Hold]) -> BTreeMap<String, Vec<Defect>> {
     let mut found: BTreeMap<String, Vec<Defect>> = BTreeMap::new();
     for policy in unused_policies(catalog).into_iter().filter(|policy| policy.name != DEFAULT_POLICY) {
         for item in meant_for(catalog, policy) {
@@ -35,6 +36,11 @@ pub(super) fn of_bundles(catalog: &Catalog) -> BTreeMap<String, Vec<Defect>> {
                  policy"
             );
             found.entry(item.full_name()).or_default().push(item.defect("spec.rollout", message));
+        }
+    }
+    for item in catalog.bundles.values() {
+        if let Some(hold) = ignored.iter().find(|hold| hold.applies_to(item)) {
+            found.entry(item.full_name()).or_default().push(hold.defect.clone());
         }
     }
     for (defect, meant) in misspelt_variables(catalog) {
