@@ -109,3 +109,22 @@ pub(crate) fn certificates_show_in_the_template() -> Result<()> {
     ensure!(annotation("old.example", 0).is_err_and(|error| error.to_string().contains("has already expired")));
     Ok(())
 }
+
+pub(crate) fn adds_the_hooks_of_an_upgrade() -> Result<()> {
+    let hook = |name: &str| {
+        let metadata = format!("{{name: '{name}', annotations: {{helm.sh/hook: 'pre-install, pre-upgrade'}}}}");
+        format!("---\napiVersion: v1\nkind: ConfigMap\nmetadata: {metadata}\n")
+    };
+    let (sample, note) = (Sample::new("")?, "note the chart reads .Release.IsUpgrade");
+    sample.chart("app", "1.0.0", "", "{{ .Release.IsUpgrade }}")?;
+    sample.write("app/templates/check.yaml", &hook("check-{{ randAlpha 9 | lower }}"))?;
+    sample.write(
+        "app/templates/migrate.yaml",
+        &format!("{{{{ if .Release.IsUpgrade }}}}\n{}{{{{ end }}}}", hook("migrate")),
+    )?;
+    let added = r#"object ConfigMap/migrate /metadata/annotations/helm.sh~1hook "pre-upgrade""#;
+    sample.check(&[note, &has("app", "false"), added, "object ConfigMap/check-run"])?;
+    ensure!(sample.as_on_hub()?.render("app", "one")?.len() == 3);
+    sample.chart("app", "1.0.0", "", r#"{{ if .Release.IsUpgrade }}{{ fail "give the password" }}{{ end }}"#)?;
+    sample.check(&[note, "absent ConfigMap/migrate"])
+}

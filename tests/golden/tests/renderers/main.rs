@@ -85,7 +85,7 @@ fn all_trials() -> Vec<Trial> {
             values_only_leaves_scripts_alone;
         cluster_reads:
             charts_see_each_clusters_version, a_limit_holds_only_older_clusters, late_values_are_checked_for_each_version,
-            refuses_a_lookup_of_foreign_data, certificates_show_in_the_template;
+            refuses_a_lookup_of_foreign_data, certificates_show_in_the_template, adds_the_hooks_of_an_upgrade;
         paths:
             missing_file_holds_only_its_cluster, equal_inputs_render_once, chooses_overlays_and_components,
             only_git_chooses_a_file_in_the_source;

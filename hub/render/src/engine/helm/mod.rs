@@ -13,6 +13,7 @@ mod lookups;
 mod metadata;
 mod revision;
 mod scan;
+mod upgrades;
 mod value_types;
 mod values;
 
@@ -59,9 +60,10 @@ pub(crate) fn objects(
     links::reject_used(input, helm, &chart, &files)?;
     reject_lfs_pointers(&chart)?;
     reject_ciphertext(helm, &chart, &files)?;
-    // An entry of `helmCharts` has no `lookup` setting, and Kustomize itself reads no cluster either.
-    let may_look_up = lookups::check_setting(helm, &chart, notes)? && matches!(input.engine, Engine::Helm(_));
-    notes.extend(upgrade_note(&chart));
+    // An entry of `helmCharts` has no `lookup` setting, and Kustomize itself knows neither clusters nor upgrades.
+    let is_release = matches!(input.engine, Engine::Helm(_));
+    let may_look_up = lookups::check_setting(helm, &chart, notes)? && is_release;
+    let upgrade_note = upgrades::note(&chart);
     let mut capabilities = Capabilities::of(helm, &chart);
     if capabilities.may_need_crds() {
         capabilities.provide(providers::apis(runner, input, read)?, &chart);
@@ -69,16 +71,13 @@ pub(crate) fn objects(
     capabilities.hide_unserved(&mut chart);
     let work_dir = runner.work_dir().map_err(|failure| run_error(Tool::Helm, file, &failure))?;
     let layers = values::prepare(input, helm, &chart, &files, notes).map_err(|defect| vec![defect])?;
-    for (number, bytes) in layers.iter().enumerate() {
-        work_dir
-            .write_input(&values_path(number), bytes)
-            .map_err(|error| write_error(&input.path, Tool::Helm, &error))?;
-    }
-    let run_with = |capabilities: &Capabilities| {
+    write_values(&work_dir, &layers).map_err(|error| write_error(&input.path, Tool::Helm, &error))?;
+    let run_as = |capabilities: &Capabilities, flag: Option<&str>| {
         let mut args = arguments(input, helm, chart.argument(), &capabilities.list());
-        args.splice(1..1, schema_argument(runner));
+        args.splice(1..1, schema_argument(runner).into_iter().chain(flag.map(str::to_owned)));
         runner.run(Tool::Helm, input.tools.helm.as_deref(), &work_dir, args)
     };
+    let run_with = |capabilities: &Capabilities| run_as(capabilities, None);
     let explain = |failure: Failure| render_error(&failure, &chart, &work_dir, file);
     if capabilities.depends_on_subcharts() {
         write_chart(&work_dir, &chart, &BTreeMap::new()).map_err(explain)?;
@@ -106,6 +105,12 @@ pub(crate) fn objects(
         let second = parse(&second_output, &chart, &mut Vec::new())?;
         notes.extend(crate::generated::mask(&mut objects, &second, generated).map_err(|defect| vec![defect])?);
     }
+    // A cluster's generated values are not in those hooks.
+    if upgrade_note.is_some() && is_release && (input.instance.is_none() || input.is_late_check()) {
+        let upgrade = || run_as(&capabilities, Some("--is-upgrade"));
+        objects.extend(upgrades::further_hooks(input, &chart, &work_dir, &objects, upgrade).map_err(explain)?);
+    }
+    notes.extend(upgrade_note);
     Ok(objects)
 }
 
@@ -256,14 +261,8 @@ fn calls(bytes: &[u8], message: &[&'static str]) -> Vec<(u32, &'static str)> {
     scan::calls(&String::from_utf8_lossy(bytes), message)
 }
 
-fn upgrade_note(chart: &Chart) -> Option<Defect> {
-    let message = "the chart reads .Release.IsUpgrade, which is always false; if it leaves a field to a controller after \
-                   the install, list that field in the bundle's `ignore`";
-    chart.templates().find_map(|(path, bytes)| {
-        let (before, _) = str::from_utf8(bytes).ok()?.split_once(".IsUpgrade")?;
-        let line = u32::try_from(before.matches('\n').count() + 1).ok()?;
-        Some(chart.defect(path, line, message.into()).as_note())
-    })
+fn write_values(work_dir: &WorkDir, layers: &[Vec<u8>]) -> std::io::Result<()> {
+    layers.iter().enumerate().try_for_each(|(number, bytes)| work_dir.write_input(&values_path(number), bytes))
 }
 
 fn values_path(number: usize) -> String {
