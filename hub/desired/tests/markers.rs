@@ -121,7 +121,7 @@ fn reports_markers_that_it_cannot_use() {
         ("image: *web <>", "alias"),
         ("image: ${registry}/web:1 <>", "variable"),
         ("image: \"{{ .Values.image }}\" <>", "template"),
-        ("image: a <:version>", "malformed"),
+        ("image: a <:app:version>", "malformed"),
         ("image: a # {$imagepolicy: web}", "malformed"),
         ("newTag: v1 <:tag>\ndigest: sha256:00", "mark it with :digest"),
         ("image: a <>\nsops:\n  mac: ENC[AES256_GCM,data:aGk=,iv:aGk=,tag:aGk=,type:str]", "SOPS"),

@@ -83,7 +83,7 @@ fn required_service_account_is_the_default_and_the_only_choice() {
 #[test]
 fn source_declares_only_permitted_kinds() {
     let all = [
-        document("Bundle", "web", "{}"),
+        document("Bundle", "web", "{rollout: slow}"),
         document("RolloutPolicy", "slow", "{}"),
         document("VariableSet", "mine", "{variables: {a: 1}}"),
         document("Cluster", "c", "{}"),

@@ -147,6 +147,7 @@ fn spoke_decrypts_only_for_the_sources_of_a_key() -> Result<()> {
     let (file, limit) = (user.fleet.dir().join("keys"), format!("--age-key-sources={}=team", team.recipient));
     fs::write(&file, format!("{}{}", root.file, team.file))?;
     let file = format!("--age-key-file={}", file.display());
+    user.fleet.use_renderers()?;
     user.fleet.start_hub()?;
     user.fleet.spoke_args(&[&file, &limit, "--age-key-sources=own=main", "--age-key-sources=shared=other,main"]);
     user.fleet.join_all(&["paris"])?;

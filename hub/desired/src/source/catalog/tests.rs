@@ -103,7 +103,8 @@ fn unreadable_file_holds_its_bundles() {
 
 #[test]
 fn team_may_query_only_listed_prometheus_servers() {
-    let may = r#"{"prometheus": [{"url": "https://metrics.example/", "credentials": "team", "tenant": "a"}]}"#;
+    let may = r#"{"namespaces": [], "declare": ["Bundle", "RolloutPolicy"],
+        "prometheus": [{"url": "https://metrics.example/", "credentials": "team", "tenant": "a"}]}"#;
     let may: May = serde_json::from_str(may).unwrap();
     for (server, is_allowed) in [
         ("url: 'https://metrics.example', credentials: team, tenant: a, interval: 5s", true),
@@ -126,7 +127,7 @@ fn team_may_query_only_listed_prometheus_servers() {
 
 #[test]
 fn only_the_root_source_watches_all_bundles() {
-    let may: May = serde_json::from_str("{}").unwrap();
+    let may: May = serde_json::from_str(r#"{"namespaces": [], "declare": ["Bundle", "RolloutPolicy"]}"#).unwrap();
     for (watch, may, defects) in [("all", None, 0), ("dependents", Some(&may), 0), ("all", Some(&may), 1)] {
         let text = format!(
             "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {{name: default}}\nspec: {{watch: {watch}}}\n---\n\
