@@ -154,6 +154,18 @@ mod tests {
     }
 
     #[test]
+    fn refuses_variables_in_text_that_is_not_utf8() {
+        let variables = Variables([("v".to_owned(), proto_model::Value::Text("1".to_owned()))].into());
+        let cases: [(&[u8], bool); 3] =
+            [(b"M\xfcnchen ${v}", true), (b"M\xfcnchen ${x}", false), (b"\xfc\0${v}", false)];
+        for (content, is_refused) in cases {
+            let files: Files = [("c.txt".to_owned(), Arc::from(content))].into();
+            let result = bind_file("c.txt", false, &files, &EarlyVariables::of(&variables));
+            assert_eq!(result.is_err(), is_refused, "{}", content.escape_ascii());
+        }
+    }
+
+    #[test]
     fn rejects_multiline_value_in_env_file() {
         let defects = bound("1\nB=2").unwrap_err();
         assert!(defects[0].file == "o/e.env" && defects[0].message.contains("add keys"), "{defects:?}");
