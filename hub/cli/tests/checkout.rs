@@ -167,7 +167,7 @@ fn plan_rejects_a_policy_in_an_ignored_file_and_names_a_deleted_one() {
 
 #[test]
 fn lint_and_plan_name_a_cluster_without_a_maintenance_window() {
-    const NOTE: &str = "no maintenance window and are updated at any time: c0;";
+    const NOTE: &str = "no maintenance window and are never updated: c0;";
     let repo = Repo::new(1, &[config_map("settings", json!({}))]);
     let spec = json!({"waves": [{"windows": "cluster"}]});
     let policy = json!({"apiVersion": "drover.dev/v1alpha1", "kind": "RolloutPolicy", "metadata": {"name": "default"}, "spec": spec});
@@ -268,24 +268,24 @@ fn render_prints_in_apply_order() {
 }
 
 #[test]
-fn plan_and_render_show_the_restart_for_a_plain_config_map_only_with_all() {
+fn plan_and_render_show_the_restart_for_a_plain_config_map_unless_it_is_turned_off() {
     let container = json!({"name": "app", "image": "web:1", "envFrom": [{"configMapRef": {"name": "settings"}}]});
     // The ConfigMap gets the same namespace from its bundle.
     let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "shop"},
         "spec": {"template": {"spec": {"containers": [container]}}}});
     let repo = Repo::new(1, &[config_map("settings", json!({"mode": "a"})), web.clone()]);
     let render = || repo.run(env!("CARGO_BIN_EXE_drover"), "render app --cluster c0");
-    assert!(!render().contains("drover.dev/bound"));
     let path = repo.0.path().join("drover.yaml");
-    let declared =
-        fs::read_to_string(&path).unwrap().replace(r#""path":"app""#, r#""path":"app","restartOnChange":"all""#);
-    fs::write(path, declared).unwrap();
-    assert!(repo.plan("text").contains("drover.dev/bound"));
+    let declared = fs::read_to_string(&path).unwrap();
+    fs::write(&path, declared.replace(r#""path":"app""#, r#""path":"app","restartOnChange":false"#)).unwrap();
+    assert!(!render().contains("drover.dev/bound"));
     assert!(repo.plan("text").contains("Deployment.apps shop/web (restarts its Pods)"));
+    fs::write(path, declared).unwrap();
     let stamp = || render().lines().find(|line| line.contains("drover.dev/bound")).unwrap().to_owned();
     let before = stamp();
     repo.set(&[config_map("settings", json!({"mode": "b"})), web]);
     assert_ne!(stamp(), before);
+    assert!(repo.plan("text").contains("Deployment.apps shop/web (restarts its Pods)"));
 }
 
 /// The clusters of each change in a plan.

@@ -86,18 +86,7 @@ pub(super) fn plan(
     // The per-cluster bundle limit needs the goals of all bundles, but only if the fleet has enough bundles to exceed
     // it.
     let is_below_limit = bundle_count(fleet, &head.catalog) <= limits::BUNDLES_PER_CLUSTER_MAX;
-    let clusters = assignable(fleet, &head.used_facts()).collect();
-    let mut computed = GoalInputs {
-        head,
-        all,
-        clusters,
-        held_edits: BTreeSet::new(),
-        inherited: Inherited::default(),
-        level: fleet.level(),
-        awaits_rendering: false,
-        cache: GoalCache::default(),
-        error_count: 0,
-    };
+    let mut computed = GoalInputs::new(fleet, head, all);
     let edited = Edited::of(fleet, bodies, &computed, last);
     let mut inherited = match last {
         Some(last) => last.inherited.after(new_commits(fleet, &computed).unwrap_or_default()),
@@ -176,6 +165,22 @@ fn bundle_count(fleet: &Fleet, catalog: &Catalog) -> usize {
 }
 
 impl GoalInputs {
+    /// The inputs before any goal has been computed from them.
+    fn new(fleet: &Fleet, head: Arc<PreparedCommit>, all: Vec<Arc<Catalog>>) -> Self {
+        let clusters = assignable(fleet, &head.used_facts()).collect();
+        Self {
+            head,
+            all,
+            clusters,
+            held_edits: BTreeSet::new(),
+            inherited: Inherited::default(),
+            level: fleet.level(),
+            awaits_rendering: false,
+            cache: GoalCache::default(),
+            error_count: 0,
+        }
+    }
+
     /// The charts that overrides have chosen for a bundle's variants.
     fn other_charts(&self, fleet: &Fleet, name: &str, desired: &DesiredBundle) -> BTreeMap<Digest, String> {
         let recipe = self.head.wanted.recipes.get(name).filter(|recipe| recipe.has_chart_overrides());

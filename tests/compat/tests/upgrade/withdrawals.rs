@@ -62,6 +62,13 @@ fn wait_for_state(fleet: &Fleet, bundle: &str, state: &str) -> Result<()> {
     fleet::wait_for(&format!("{bundle} to be {state}"), || Ok(rollout(fleet, bundle)?["state"] == state))
 }
 
+/// Approves a new rendering, once it waits for that.
+fn approve(fleet: &Fleet, bundle: &str) -> Result<()> {
+    let is_waiting = |row: &str| row.contains(&format!("/{bundle} ")) && row.contains("awaiting approval");
+    fleet::wait_for("the new rendering", || Ok(fleet.drover(&["rollout", "list"])?.lines().any(is_waiting)))?;
+    fleet.drover(&["rollout", "approve", bundle]).map(drop)
+}
+
 pub(crate) fn withdrawn_releases_stay_out_when_their_rendering_changes(from: Baseline) -> Result<()> {
     let mut fleet = Fleet::with_programs(&baseline::programs(from)?)?;
     fleet.use_helm(&tools::program(Program::Helm)?);
@@ -97,6 +104,7 @@ pub(crate) fn withdrawn_releases_stay_out_when_their_rendering_changes(from: Bas
         fleet.kill_spoke(cluster);
         fleet.start_spoke(cluster)?;
     }
+    approve(&fleet, "good")?;
     wait_for_change(&fleet, &before, &CLUSTERS, "good")?;
     for (name, old) in BUNDLES.into_iter().zip(withdrawn) {
         fleet::wait_for("the new rendering", || Ok(rollout(&fleet, name)?["release"] != old["release"]))?;
@@ -111,6 +119,7 @@ pub(crate) fn withdrawn_releases_stay_out_when_their_rendering_changes(from: Bas
     write_bundle(&fleet, "aborted", "quick", 3)?;
     fleet.repo.commit("a fix")?;
     fleet.drover(&["rollout", "retry", "undone"])?;
+    approve(&fleet, "undone")?;
     wait_for_change(&fleet, &before, &CLUSTERS, "aborted")?;
     wait_for_change(&fleet, &before, &CLUSTERS, "undone").map(drop)
 }

@@ -8,7 +8,7 @@ use hub_desired::waves::WaveGroup;
 use super::*;
 
 const POLICY: &str = r#"{"waves": [{"name": "canary", "selector": {"matchLabels": {"canary": "true"}}, "soak": "10m"},
-    {"name": "regions", "groupBy": "region", "approval": "required", "maxConcurrent": 1, "windows": "cluster"}]}"#;
+    {"name": "regions", "groupBy": "region", "approval": "required", "maxConcurrent": 1}]}"#;
 
 fn place(wave: u32) -> WaveGroup {
     WaveGroup { wave, group: String::new() }

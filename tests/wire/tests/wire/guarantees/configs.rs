@@ -23,7 +23,9 @@ fn login(password: &str, label: &str) -> String {
 
 impl Shop {
     fn pod_template(&self, cluster: &str, name: &str) -> Result<Json> {
-        Ok(self.object(cluster, "Deployment", name)?["spec"]["template"].take())
+        let template = self.object(cluster, "Deployment", name)?["spec"]["template"].take();
+        ensure!(template.is_object(), "{cluster} has no Deployment {name}");
+        Ok(template)
     }
 
     fn await_restart(&self, cluster: &str, name: &str, before: &Json) -> Result<Json> {

@@ -26,6 +26,7 @@ fn with_another_helm(bundles: &str, policy: &str) -> Result<Shop> {
     shop.fleet.kill_hub();
 
     let mut bytes = fs::read(&helm)?;
+    let version = version.split('+').next().unwrap_or_default();
     let starts = bytes.windows(version.len()).enumerate().filter(|(_, part)| *part == version.as_bytes());
     for start in Vec::from_iter(starts.map(|(start, _)| start)) {
         bytes[start + version.len() - 1] ^= 1;

@@ -223,7 +223,8 @@ impl Shop {
         let copy = tempfile::tempdir()?;
         fs::copy(self.fleet.spoke_dir(cluster).join("cluster/cluster.journal"), copy.path().join("cluster.journal"))?;
         let (namespace, name) = name.split_once('/').unwrap_or(("shop", name));
-        let identity = Identity { kind: GroupKind::of("v1", kind), namespace: namespace.into(), name: name.into() };
+        let version = if kind == "Deployment" { "apps/v1" } else { "v1" };
+        let identity = Identity { kind: GroupKind::of(version, kind), namespace: namespace.into(), name: name.into() };
         Ok(Memory::open(copy.path(), cluster)?.with_state(|state, _| state.object(&identity)).unwrap_or_default())
     }
 

@@ -50,7 +50,7 @@ fn commit_that_was_reverted_among_other_changes_is_not_started_by_an_approval() 
     shop.push()?;
     shop.await_approval("web-prod")?;
     let reverted = shop.release("2")?;
-    shop.await_output("rollout describe web-prod", "is eligible too")?;
+    shop.await_output("rollout diff web-prod", "is eligible too")?;
     shop.run("suspend dev --for 1h --reason repairs")?;
     shop.write("web/more.yaml", &config_map("more", "2"))?;
     shop.release("1")?;
