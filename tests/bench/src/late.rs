@@ -26,8 +26,8 @@ const CLUSTERS_PER_FILE: usize = 1_000;
 #[derive(Clone, Copy, clap::Args)]
 #[group(skip)]
 pub(crate) struct Size {
-    /// Number of declared clusters in `late`
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(10..))]
+    /// Number of declared clusters in `late`. Each costs a run of Helm for each commit
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(10..))]
     late_clusters: u32,
     /// Number of components, of three objects each, in the chart of `late`
     #[arg(long, default_value_t = 40)]

@@ -83,6 +83,8 @@ const PURE_USES: &[&str] = &[
     "stacker",
     "strsim",
     "thiserror",
+    // Only to parse certificates. Its checks of their validity read the clock.
+    "x509-parser",
     "zeroize",
     "zstd",
 ];

@@ -19,8 +19,8 @@ pub struct Arguments {
     /// Directory to check; the one that the hub's source points to
     #[arg(default_value = ".")]
     path: PathBuf,
-    /// Has no effect; scripts of earlier releases pass it
-    #[arg(long = "all-values", hide = true)]
+    /// Has no effect, because every set of late values is checked
+    #[arg(long = "all-values")]
     _all_values: bool,
     #[command(flatten)]
     source_options: SourceOptions,

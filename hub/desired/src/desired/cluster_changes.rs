@@ -3,7 +3,7 @@
 //! | Change | Clusters | Bundles |
 //! |---|---|---|
 //! | a cluster is added or removed; its labels, variables or reported values | that one | all |
-//! | its facts | that one | those that use a fact or have a chart |
+//! | its facts | that one | those that use a fact; for its Kubernetes version, also those with a chart |
 //! | a value in a VariableSet | the set's members | those that list the variable |
 //! | a set's selector, or its place among the others | its members before and after | those that list one of its variables |
 
@@ -23,6 +23,8 @@ pub(super) struct ClusterChanges<'a> {
     clusters: RoaringBitmap,
     /// Those of which only the facts differ.
     with_other_facts: RoaringBitmap,
+    /// Those among them whose Kubernetes version differs.
+    with_other_version: RoaringBitmap,
     /// The names that `clusters` had before.
     earlier_names: BTreeMap<u32, &'a str>,
     /// The clusters in which a VariableSet may give a variable another value, by its name.
@@ -46,10 +48,11 @@ impl<'a> ClusterChanges<'a> {
     ) -> RoaringBitmap {
         let by_bundle = bundles.flat_map(|bundle| {
             let by_variable = bundle.variables.keys().filter_map(|name| self.by_variable.get(&**name));
-            let uses_facts = has_chart || bundle.used_facts().next().is_some();
-            by_variable.chain(uses_facts.then_some(&self.with_other_facts))
+            by_variable.chain(bundle.used_facts().next().map(|_| &self.with_other_facts))
         });
-        by_bundle.fold(self.clusters.clone(), |all, members| all | members)
+        by_bundle
+            .chain(has_chart.then_some(&self.with_other_version))
+            .fold(self.clusters.clone(), |all, members| all | members)
     }
 
     /// Whether a VariableSet has gained, changed or lost a variable.
@@ -71,6 +74,9 @@ impl<'a> ClusterChanges<'a> {
                 self.earlier_names.extend(was.map(|cluster| (cluster.number, name)));
             } else if was.map(|cluster| &cluster.facts) != is.map(|cluster| &cluster.facts) {
                 self.with_other_facts.extend(is.map(|cluster| cluster.number));
+                if was.map(ClusterFacts::kube_version) != is.map(ClusterFacts::kube_version) {
+                    self.with_other_version.extend(is.map(|cluster| cluster.number));
+                }
             }
         }
     }

@@ -32,7 +32,8 @@ pub(crate) fn charts_see_each_clusters_version() -> Result<()> {
     let sample = two_versions(&format!("render: {{helm: {{values: {{text: '{MINOR}'}}}}}}"))?;
     sample.chart("app", "1.0.0", "", "{{ tpl .Values.text . }}")?;
     sample.check(&[NOTE, &has("app", "30")])?;
-    sample.bundle("app", "")?;
+
+    let sample = two_versions("")?;
     sample.write("app/kustomization.yaml", "helmCharts: [{name: inner}]")?;
     sample.chart("app/charts/inner", "1.0.0", "", MINOR)?;
     sample.check(&[NOTE, &has("inner", "30")])

@@ -235,12 +235,14 @@ fn with_checksum(filter: &str) -> String {
 
 pub(crate) fn follows_checksums_over_values() -> Result<()> {
     for (filter, digits) in [("trunc 63", 63), ("trunc 8 | quote", 8)] {
-        let tree = Source::chart(SITE, &with_checksum(filter))?.load(&["north", "south"])?;
+        let source = Source::chart(SITE, &with_checksum(filter))?;
+        source.refuses(&["north", "south"], "would show variable site in plain text")?;
+        source.write("templates/public.yaml", &config_map("public", "{{ .Values.site }}"))?;
+        let tree = source.load(&["north", "south"])?;
         for (cluster, end) in [("c0", " site=north"), ("c1", " site=south")] {
             let checksum = take_annotation(&mut object(&tree, cluster, "Deployment")?, "checksum/v");
             assert_eq!(checksum.as_str().and_then(|text| text.get(digits..)), Some(end));
         }
-        ensure!(lint(&tree).contains("shows variable site in plain text"), "{}", lint(&tree));
     }
     Ok(())
 }

@@ -78,14 +78,6 @@ fn all_trials() -> Vec<Trial> {
             refuses_another_version, ignore_file_stays_in_its_chart, names_an_undeclared_archive,
             builds_the_subcharts_that_helm_loads, charts_see_a_full_version,
             bad_value_of_a_provider_holds_no_other_cluster;
-        values:
-            binds_every_document, false_is_false, false_from_any_source_is_false,
-            text_stays_where_a_chart_needs_it, finds_types_in_schemas_and_subcharts,
-            switches_a_dependency_without_a_default,
-            values_only_leaves_scripts_alone;
-        cluster_reads:
-            charts_see_each_clusters_version, a_limit_holds_only_older_clusters, late_values_are_checked_for_each_version,
-            refuses_a_lookup_of_foreign_data, certificates_show_in_the_template, adds_the_hooks_of_an_upgrade;
         paths:
             missing_file_holds_only_its_cluster, equal_inputs_render_once, chooses_overlays_and_components,
             only_git_chooses_a_file_in_the_source;
@@ -127,6 +119,20 @@ fn all_trials() -> Vec<Trial> {
             reports_unsupported_version, detects_replaced_program, removes_work_directories,
             sandbox_is_complete_without_namespaces, reports_wrapper_script;
     };
+    trials.extend(chart_input_trials());
     trials.extend(repositories::trials());
     trials
+}
+
+fn chart_input_trials() -> Vec<Trial> {
+    trials! {
+        values:
+            binds_every_document, false_is_false, false_from_any_source_is_false,
+            text_stays_where_a_chart_needs_it, finds_types_in_schemas_and_subcharts,
+            switches_a_dependency_without_a_default,
+            values_only_leaves_scripts_alone;
+        cluster_reads:
+            charts_see_each_clusters_version, a_limit_holds_only_older_clusters, late_values_are_checked_for_each_version,
+            refuses_a_lookup_of_foreign_data, certificates_show_in_the_template, adds_the_hooks_of_an_upgrade;
+    }
 }

@@ -69,8 +69,8 @@ fn facts_choose_renderings_and_filter_status() -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     let _silent = runtime.block_on(async { anyhow::Ok(Spoke::join(&hub, "g").await?.connect(&hub).await?) })?;
     wait_explained(&hub.fleet, "g", "has not reported facts.drover.dev/kubernetes")?;
-    assert_eq!(join(&mut hub, ["a", "b", "c"])?, 4, "one for each version, and one before any was known");
-    assert_eq!(join(&mut hub, ["d", "e", "f"])?, 4);
+    assert_eq!(join(&mut hub, ["a", "b", "c"])?, 5, "the probe, one for each version, and one before any was known");
+    assert_eq!(join(&mut hub, ["d", "e", "f"])?, 5);
     check_status(&hub.fleet)?;
 
     // A version that the chart rejects holds only its cluster, while another cluster is upgraded.

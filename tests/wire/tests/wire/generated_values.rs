@@ -129,6 +129,7 @@ fn certificates_are_replaced_by_rollouts_and_the_password_stays_hidden() -> Resu
     fleet.hub_env(clock.environment()?);
     fleet.use_renderers()?;
     fleet.repo.write("rollout.drover.yaml", &declaration("RolloutPolicy", "default", "spec: {waves: [{}]}"))?;
+    fleet.repo.write("drover.yaml", &JOINED.map(|name| declaration("Cluster", name, "")).concat())?;
     declare_bundle(&fleet, "web")?;
     fleet.repo.write("web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n")?;
     fleet.repo.write("web/templates/all.yaml", WEBHOOK)?;

@@ -222,9 +222,8 @@ pub struct RenderSpec {
     /// Names of credentials by repository URL, for chart dependencies and Kustomize's `helmCharts`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub chart_credentials: BTreeMap<String, String>,
-    /// Has no effect. Stored catalogs and the commits of earlier releases have it.
+    /// Has no effect, because every set of late values is checked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schemars(skip)]
     pub check_all_values: bool,
 }
 
