@@ -19,7 +19,7 @@ pub fn unused(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>) -> V
     // Skip the checks if a bundle has no valid version, because it might use anything.
     let is_known = |bundle_name: &String| catalog.bundles.contains_key(bundle_name);
     if catalog.held.keys().all(is_known) && !catalog.bundles.is_empty() {
-        variables(catalog, &mut notes);
+        variables(catalog, metas, &mut notes);
         if catalog.bundles.keys().all(|bundle_name| metas.contains_key(bundle_name.as_str())) {
             fleet_checks(catalog, metas, &mut notes);
         }
@@ -27,10 +27,13 @@ pub fn unused(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>) -> V
     notes
 }
 
-fn variables(catalog: &Catalog, notes: &mut Vec<Defect>) {
-    let bound: BTreeSet<&str> =
+fn variables(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>, notes: &mut Vec<Defect>) {
+    let mut bound: BTreeSet<&str> =
         catalog.bundles.values().flat_map(|item| item.spec.variables.keys()).map(String::as_str).collect();
     let known: Vec<&str> = bound.iter().copied().filter(|name| *name != "cluster").collect();
+    // An object refers to these, so they must be listed and not removed.
+    let objects = metas.values().flatten().flat_map(|meta| &meta.objects);
+    bound.extend(objects.flat_map(|object| &object.literals.references).map(|literal| literal.name.as_str()));
     let message = |name: &str| {
         let advice = match closest(name, &known) {
             Some(closest) => format!("did you mean {closest:?}?"),

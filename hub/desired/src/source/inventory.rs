@@ -103,6 +103,7 @@ fn is_candidate(path: &str) -> bool {
 fn classify(path: &str, bytes: &[u8]) -> Option<Content> {
     // A file in another encoding is still a manifest, and only its keys matter here.
     let text = yaml::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
+    let text = if text.contains('\r') { text.replace('\r', "\n").into() } else { text };
     let name = file_name(path);
     if path == UNREAD_FILE {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -146,7 +147,7 @@ impl<'a> Header<'a> {
         if first.trim_start().starts_with('{') && !first.trim_start().starts_with("{{") {
             let parsed = yaml::read(body.as_bytes()).ok()?;
             let field = |name: &str| parsed.first()?.root.get(name).and_then(Node::text).map(str::to_owned);
-            return Some(Self { api_version: field("apiVersion")?, kind: field("kind")?, document });
+            return Some(Self { api_version: field("apiVersion")?, kind: field("kind").unwrap_or_default(), document });
         }
         let indent = &first[..first.len() - first.trim_start().len()];
         let field = |name: &str| {
@@ -154,11 +155,13 @@ impl<'a> Header<'a> {
             let (_, value) = entries.find(|(key, _)| key.trim_end().trim_matches(['"', '\'']) == name)?;
             Some(value.split_whitespace().next()?.trim_matches(['"', '\'']).to_owned())
         };
-        Some(Self { api_version: field("apiVersion")?, kind: field("kind")?, document })
+        Some(Self { api_version: field("apiVersion")?, kind: field("kind").unwrap_or_default(), document })
     }
 
     fn is_object(&self) -> bool {
-        self.document.contains("metadata") && !LOCAL_TOOLS.iter().any(|group| self.api_version.contains(group))
+        !self.kind.is_empty()
+            && self.document.contains("metadata")
+            && !LOCAL_TOOLS.iter().any(|group| self.api_version.contains(group))
     }
 
     fn content(&self, path: &str) -> Content {
@@ -189,6 +192,7 @@ mod tests {
             POD.as_bytes(),
             &utf_16,
             b"\xef\xbb\xbf---\r\n# M\xfcnchen\r\nkind: Pod\r\n\"apiVersion\" : 'v1' # core\r\nmetadata:\r\n\tname: [",
+            b"apiVersion: v1\rkind: Pod\rmetadata: {name: a}",
             b"  apiVersion: v1\n  kind: Pod\n  metadata: {name: a}",
             b"a: 1\n--- {apiVersion: v1, kind: Pod, metadata: {name: a}}",
             b"{\n  \"apiVersion\": \"v1\",\n  \"kind\": \"List\",\n  \"items\": [{\"metadata\": {}}]\n}",
