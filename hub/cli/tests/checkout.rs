@@ -154,7 +154,9 @@ fn plan_rejects_a_policy_in_an_ignored_file_and_names_a_deleted_one() {
     let output = repo.output(env!("CARGO_BIN_EXE_drover"), "plan --against main");
     let plan = String::from_utf8_lossy(&output.stdout);
     assert!(
-        plan.contains("RolloutPolicy default keeps its last valid version") && plan.contains("policy.yaml"),
+        plan.contains("policy.yaml:1: defect: has declarations but is ignored")
+            && plan.contains("main/app is held")
+            && !plan.contains("no longer apply"),
         "{plan}"
     );
     assert_eq!(output.status.code(), Some(1));

@@ -157,7 +157,9 @@ impl Worktree {
         }
         let is_whole = parsed.defects.iter().all(|defect| defect.note);
         let has_all_clusters = parsed.defects.iter().all(|defect| defect.note || defect.bundle.is_some());
-        let mut defects: BTreeSet<Defect> = parsed.defects.into_iter().collect();
+        let (ignored, declared): (Vec<Defect>, Vec<Defect>) =
+            parsed.defects.into_iter().partition(|defect| !snapshot.declares(&defect.file));
+        let mut defects: BTreeSet<Defect> = declared.into_iter().collect();
         defects.extend(wanted.defects.iter().cloned());
         let facts = facts::assumed(role, renderer);
         let earlier = before.map_or(&[][..], |before| &before.clusters);
@@ -193,11 +195,20 @@ impl Worktree {
         };
         let renderings = worktree.render_all(snapshot, before, only, renderer);
         worktree.compute_goals(&renderings, before, renderer);
+        worktree.add_unless_reported(ignored);
         if worktree.clusters.is_empty() {
             let forbidden = forbidden_objects(&worktree.catalog, &worktree.metas());
             worktree.defects.extend(forbidden);
         }
         worktree
+    }
+
+    /// A bundle that reads an ignored declaration as a manifest has reported it already, with the better advice.
+    fn add_unless_reported(&mut self, mut ignored: Vec<Defect>) {
+        let errors = self.defects.iter().filter(|defect| !defect.note);
+        let places = BTreeSet::from_iter(errors.map(|defect| (&defect.file, defect.line)));
+        ignored.retain(|defect| defect.note || !places.contains(&(&defect.file, defect.line)));
+        self.defects.extend(ignored);
     }
 
     /// Renders all bundles, or `only`, unless `before` has the result.

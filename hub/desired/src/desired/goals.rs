@@ -493,9 +493,8 @@ impl BundleGoalsBuilder<'_> {
         let protected = protected.unwrap_or_default();
         let mut defects = BTreeSet::new();
         for (rendering, clusters) in rendered.filter(|_| !common.is_probe()) {
-            let members = clusters.iter().filter_map(|number| self.clusters.by_number.get(&number));
-            let names = members.map(|cluster| cluster.name.as_str());
-            let unlisted = unlisted_variables(self.item, self.recipe, &rendering.meta, common, names);
+            let members = clusters.iter().filter_map(|number| self.clusters.by_number.get(&number).copied());
+            let unlisted = unlisted_variables(self.item, self.recipe, &rendering.meta, common, members);
             defects.extend(unlisted.into_iter().filter(|defect| !defect.note));
             defects.extend(kind_typos::defects(self.inputs, self.item, &protected, &rendering.meta));
         }

@@ -1,6 +1,6 @@
 //! Decides which of the `${…}` that binding leaves in a bundle's objects were meant for Drover.
 //!
-//! Scripts and many programs use the same syntax, so a reference is a defect only with evidence: the fleet has a variable
+//! Scripts and many programs use the same syntax, so a reference is a defect only with evidence: a cluster has a variable
 //! of that name, it is built in, typed or a typo of a listed one, or it is in a name or an image. It is the program's own
 //! if the bundle or the script defines that name, or if only a remote chart has it. In a script, it gets a note if it is in
 //! upper case or comes from a chart.
@@ -14,25 +14,25 @@ use super::input::{Chart, Engine};
 use super::literals::{self, Literal, Place, Shape, is_upper_case, listed_as};
 use super::meta::VariantMeta;
 use super::recipe::Recipe;
-use super::variables::SharedDeclarations;
+use super::variables::{ClusterFacts, SharedDeclarations};
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect};
 use crate::source::typo::is_typo;
 
-/// The defects and notes of one rendering, for the clusters with these names.
+/// The defects and notes of one rendering, for the clusters that get it.
 pub fn unlisted_variables<'a>(
     item: &Declared<BundleSpec>,
     recipe: &Recipe,
     meta: &VariantMeta,
     common: &SharedDeclarations<'_>,
-    clusters: impl Iterator<Item = &'a str>,
+    clusters: impl Iterator<Item = &'a ClusterFacts>,
 ) -> Vec<Defect> {
     if meta.objects.iter().all(|object| object.literals.references.is_empty()) {
         return Vec::new();
     }
     let environment: BTreeSet<&str> =
         meta.objects.iter().flat_map(|object| object.literals.environment.split(' ')).collect();
-    let defined = common.variable_names(clusters);
+    let defined = common.variable_names(&Vec::from_iter(clusters));
     let written = LazyCell::new(|| written_names(item, recipe));
     let has_chart = super::providers::has_chart(recipe);
     let is_remote =

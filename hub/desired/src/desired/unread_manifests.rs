@@ -103,8 +103,10 @@ fn remove_read<'a>(
     let mut read = BTreeSet::new();
     for (name, recipe) in &wanted.recipes {
         let paths = BTreeSet::from_iter(recipe.files().map(|file| file.stored_path().as_str()));
-        let is_root = |path: &&&str| split(path).1 == CHART || NAMES.contains(&split(path).1);
-        for root in paths.iter().filter(is_root).filter(|_| recipe.settings.ansible.is_none()) {
+        // A linked kustomization has its effect where the link is.
+        let reached = recipe.files().flat_map(|file| [file.path.as_str(), file.stored_path().as_str()]);
+        let is_root = |path: &&str| split(path).1 == CHART || NAMES.contains(&split(path).1);
+        for root in reached.filter(is_root).filter(|_| recipe.settings.ansible.is_none()) {
             readers.entry(split(root).0).or_default().insert(name);
         }
         // All files of a chart are inputs, but Helm deploys none from these places unless a template reads it.

@@ -120,14 +120,17 @@ impl<'a> SharedDeclarations<'a> {
         self.clusters.values().copied()
     }
 
-    /// The names in all variable sets, and in the declarations of these clusters.
-    pub(super) fn variable_names<'n>(&self, clusters: impl Iterator<Item = &'n str>) -> BTreeSet<&'a str> {
-        let own =
-            clusters.filter_map(|name| self.clusters.get(name).copied()).flat_map(|item| item.spec.variables.keys());
-        let sets = self.variable_sets.iter().copied().map(|set| &set.spec);
-        let shared = sets.flat_map(|set| set.variables.keys().chain(&set.from_cluster).chain(&set.from_secret));
+    /// The names that a declaration or a variable set gives to any of these clusters.
+    pub(super) fn variable_names(&self, clusters: &[&ClusterFacts]) -> BTreeSet<&'a str> {
         let mut names = BTreeSet::new();
-        names.extend(own.chain(shared).map(String::as_str));
+        for item in clusters.iter().filter_map(|cluster| self.clusters.get(cluster.name.as_str()).copied()) {
+            names.extend(item.spec.variables.keys().map(String::as_str));
+        }
+        for set in self.variable_sets.iter().copied().map(|set| &set.spec) {
+            if clusters.iter().any(|cluster| set.selector.matches(&cluster.labels)) {
+                names.extend(set.variables.keys().chain(&set.from_cluster).chain(&set.from_secret).map(String::as_str));
+            }
+        }
         names
     }
 

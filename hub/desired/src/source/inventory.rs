@@ -19,8 +19,10 @@ const SKIPPED_EXTENSIONS: &str = "adoc bash c cpp cs css cue diff dist example g
      svg swp tar template tf tftpl tgz tmpl tpl ts tsx woff woff2 xz zip";
 
 /// The API groups of configuration that no cluster gets.
-const LOCAL_TOOLS: [&str; 8] = [
+const LOCAL_TOOLS: [&str; 10] = [
     "backstage.io/",
+    "builtin",
+    "drover.dev/",
     "chainsaw.kyverno.io/",
     "cli.kyverno.io/",
     "config.k8s.io/",
@@ -116,7 +118,9 @@ fn classify(path: &str, bytes: &[u8]) -> Option<Content> {
         return (text.contains("..") || text.contains("kind: Component")).then_some(Content::Overlay);
     }
     let headers = || text.split("\n---").filter(|document| document.contains("apiVersion")).filter_map(Header::of);
-    if text.contains("drover.dev/") && headers().any(|header| header.api_version.starts_with("drover.dev/")) {
+    // `drover.lock` has the API group of declarations.
+    let is_declared = |header: Header<'_>| header.api_version.starts_with("drover.dev/") && header.kind != "Lock";
+    if text.contains("drover.dev/") && headers().any(is_declared) {
         return Some(Content::Declarations((bytes.len() <= limits::DECLARATION_BYTES_MAX).then(|| bytes.into())));
     }
     if name.to_lowercase().starts_with("kustomization.") && text.contains("resources:") {
@@ -209,6 +213,8 @@ mod tests {
             "{\"properties\": {\"apiVersion\": \"v1\", \"kind\": \"Pod\", \"metadata\": {}}}",
             "apiVersion: v1\nkind: Config\nclusters: []",
             "apiVersion: backstage.io/v1alpha1\nkind: Component\nmetadata: {name: a}",
+            "apiVersion: drover.dev/v1alpha2\nkind: Lock\ncharts: [{chart: metadata}]",
+            "{apiVersion: builtin, kind: PatchTransformer, metadata: {name: a}}",
             "# apiVersion: drover.dev/v1alpha1\n# kind: Bundle",
         ] {
             assert_eq!(classify("a.yaml", text.as_bytes()), None, "{text}");

@@ -134,6 +134,9 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
         clusters_removed: old_names.difference(&new_names).cloned().collect(),
         ..Plan::default()
     };
+    // A shared declaration has its defect once for each bundle that it holds, and `held` names those.
+    plan.defects
+        .dedup_by(|one, other| (&one.file, one.line, &one.message) == (&other.file, other.line, &other.message));
     let (old_owners, new_owners) = (Owners::of(before), Owners::of(after));
     let bundles: BTreeSet<&String> = before.goals.bundles.keys().chain(after.goals.bundles.keys()).collect();
     let gap = after.goals.gap(&after.catalog, &after.clusters);

@@ -60,8 +60,7 @@ impl Worktree {
             let Some(item) = self.catalog.bundles.get(name) else { continue };
             let Some(recipe) = self.source_recipes.recipes.get(name) else { continue };
             for rendered in variants.values() {
-                let clusters = self.clusters.iter().map(|cluster| cluster.name.as_str());
-                let found = unlisted_variables(item, recipe, &rendered.meta, &common, clusters).into_iter();
+                let found = unlisted_variables(item, recipe, &rendered.meta, &common, self.clusters.iter()).into_iter();
                 // Without clusters, no goal has reported the defects.
                 defects.extend(found.filter(|defect| defect.note || self.clusters.is_empty()));
             }

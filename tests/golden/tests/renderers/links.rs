@@ -65,7 +65,9 @@ pub(crate) fn work_in_kustomizations() -> Result<()> {
     link(root, "app/kustomization.yaml", "../testdata/overlay")?;
     link(root, "app/base", "../testdata/base")?;
     link(root, "app/a.yaml", "../testdata/file.yaml")?;
-    check(root, "object ConfigMap/x-file\nobject ConfigMap/x-folder /data/a \"linked\"\nnote of folder app/folder")?;
+    check(root, "defect app/folder/a.yaml: looks like a manifest but is not deployed; list it in the kustomization")?;
+    write(root, "drover.unread", "app/folder")?;
+    check(root, "object ConfigMap/x-file\nobject ConfigMap/x-folder /data/a \"linked\"")?;
     link(root, "app/base", "../../base")?;
     check(root, "defect app/kustomization.yaml:1: symbolic link app/base leaves the source")
 }

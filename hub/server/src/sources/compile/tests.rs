@@ -50,7 +50,7 @@ const FILES: &[(&str, &[&str])] = &[
     ("plain/c.yam", &[ABSENT, ABSENT, POD, "c: 1"]),
     ("base/c.yaml", &[ABSENT, ABSENT, POD]),
     ("stray/set.yaml", &[ABSENT, POD, "VariableSet more variables: {size: l}"]),
-    ("drover.unread", &["plain/more.drover.yml", ABSENT, "plain", "stray"]),
+    ("drover.unread", &["plain/more.drover.yml\npatch.yaml", ABSENT, "plain", "stray"]),
     ("../outside.md", &["one", "two"]),
 ];
 

@@ -50,6 +50,7 @@ const ENTRIES: [&str; 17] = [
 
 pub(super) fn generate(dice: &mut Dice) -> Source {
     let mut source = Source::new(Subject::Kustomization);
+    source.add("drover.unread", "*/merge.yaml");
     let layers = &["app", "middle", "base"][..=dice.below(3)];
     for (index, layer) in layers.iter().enumerate() {
         let base = layers.get(index + 1).map(|base| format!(", ../{base}")).unwrap_or_default();
