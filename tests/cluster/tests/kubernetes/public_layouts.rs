@@ -68,6 +68,7 @@ fn a_repository_laid_out_like_public_examples_settles() -> Result<()> {
     fleet.use_renderers()?;
     fleet.repo.copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden/renderers"))?;
     fleet.repo.write("fleet.drover.yaml", DECLARATIONS)?;
+    fleet.repo.write("drover.unread", "components\nfiles\nlibrary\n")?;
     fleet.repo.write("namespaces/all.yaml", "apiVersion: v1\nkind: Namespace\nmetadata: {name: production}\n")?;
     let commit = fleet.repo.commit("everything as it is")?;
     fleet.start_hub()?;
