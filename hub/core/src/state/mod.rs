@@ -75,6 +75,7 @@ pub use delivery::releases::promotion::{Candidate, CandidateContent, Eligibility
 pub use delivery::releases::relabels::Relabels;
 pub use delivery::releases::reverted_commits::RevertedChange;
 pub use delivery::releases::revisions::{Revision, Revisions};
+pub(crate) use delivery::releases::skipped::skipped_pairs;
 pub use delivery::restores::recalled::Recalled;
 pub(crate) use delivery::restores::recalled::is_only_claimed;
 pub(crate) use delivery::restores::receipts::passed_release;

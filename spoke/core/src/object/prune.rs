@@ -118,21 +118,8 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
     if !is_recorded || owner::ownership(live, request.owner) != Ownership::Ours {
         return PruneVerdict::Release;
     }
-    let OtherBundles { needed_by, is_claimed, new_owner } = request.others;
-    if let Some(bundle) = new_owner {
-        return PruneVerdict::Wait(awaiting_adoption(bundle));
-    }
-    if let Some(bundle) = needed_by {
-        if is_claimed {
-            return PruneVerdict::Release;
-        }
-        // That need cannot end, so waiting would stop every later release.
-        if bundle == request.owner.bundle
-            && matches!(request.justification, Justification::Complete { is_in_variant: false, .. })
-        {
-            return PruneVerdict::Keep;
-        }
-        return PruneVerdict::Wait(format!("is not deleted yet because objects of bundle {bundle} still need it"));
+    if let Some(verdict) = decide_wanted(request) {
+        return verdict;
     }
     if live.reconcile_disabled.is_some() {
         return PruneVerdict::Disabled;
@@ -177,6 +164,24 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
         Justification::Recreate | Justification::FinishedHook => {}
     }
     decide_cascade(request, live)
+}
+
+/// The verdict on an object that a bundle still wants or needs.
+fn decide_wanted(request: &PruneRequest<'_>) -> Option<PruneVerdict> {
+    let OtherBundles { needed_by, is_claimed, new_owner } = request.others;
+    if let Some(bundle) = new_owner {
+        return Some(PruneVerdict::Wait(awaiting_adoption(bundle)));
+    }
+    let bundle = needed_by?;
+    let is_dropped = matches!(request.justification, Justification::Complete { is_in_variant: false, .. });
+    Some(if is_claimed {
+        PruneVerdict::Release
+    } else if is_dropped && bundle == request.owner.bundle {
+        // That need cannot end, so waiting would stop every later release.
+        PruneVerdict::Keep
+    } else {
+        PruneVerdict::Wait(format!("is not deleted yet because objects of bundle {bundle} still need it"))
+    })
 }
 
 /// Checks what Kubernetes would delete together with the object.

@@ -11,7 +11,7 @@ use proto_model::verdict::KEPT_OBJECTS_MAX;
 use proto_model::{Identity, Permit, crd};
 
 use super::{Facts, identities};
-use crate::state::{Bundle, ClusterId, Fleet};
+use crate::state::{Bundle, ClusterId, Fleet, skipped_pairs};
 
 /// A commit that may have marked objects to be kept. The hub has not rendered it, because it came with a newer head.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ fn skipped_releases(
     cluster: ClusterId,
     assigned: Pair,
 ) -> SkippedReleases {
-    let skipped = fleet.delivery().skipped_pairs(bundle, cluster, assigned);
+    let skipped = skipped_pairs(fleet.delivery(), bundle, cluster, assigned);
     let commit = fleet.delivery().assigned_commit(bundle, cluster).unwrap_or_default();
     let has_unrendered_keep = has_unrendered_keep(fleet, facts, name, commit);
     let mut found = SkippedReleases { releases: Vec::new(), has_gap: skipped.has_gap, has_unrendered_keep };

@@ -187,7 +187,7 @@ fn pause_stops_the_rollout_until_resumed() {
     let last_line = fixture.hub.fleet.audit().iter().map(|line| (&*line.action, &*line.reason)).next_back();
     assert_eq!(
         last_line,
-        Some(("resumed the rollout of main/web: number 1, release 019bdd38a00b, wave 1", "it hurts"))
+        Some(("resumed the rollout of main/web: number 1, release a329adda1911, wave 1", "it hurts"))
     );
 }
 

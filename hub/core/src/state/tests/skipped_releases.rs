@@ -1,21 +1,38 @@
 //! Tests that prune policies reach the clusters that never get the release which has them, and what the guard counts.
 
 use hub_desired::goal::StageRole;
+use hub_desired::removals::Removals;
 use proto_model::annotations::Prune;
 
 use super::rollout::{CANARY, RolloutFixture};
 use super::*;
 
+const ONE_WAVE: &str = r#"{"waves": [{"maxConcurrent": 9}]}"#;
+
 fn object(api_version: &str, kind: &str, name: &str) -> Identity {
     Identity { kind: GroupKind::of(api_version, kind), namespace: "shop".into(), name: name.into() }
 }
 
-/// The second object of the fixture's first release.
 fn marked() -> Identity {
     object("v1", "ConfigMap", "object-1")
 }
 
 impl Hub {
+    /// A new fleet starts at the first level, which records no changes.
+    fn at_newest_level(clusters: &[&str]) -> Self {
+        let mut hub = Self::new(clusters);
+        hub.queue.push(Command::Level(LEVEL));
+        hub.run();
+        hub
+    }
+
+    /// What the move of a cluster to the head would remove.
+    fn removals_at_head(&self, name: &str, cluster: ClusterId) -> Arc<Removals> {
+        let bundle = self.bundle(name);
+        let at_head = bundle.with_goal(bundle.goals.latest_goal().clone());
+        guard::removals_for(&self.fleet, (&format!("main/{name}"), &at_head), cluster, &self.facts).unwrap()
+    }
+
     /// `None` leaves the marked object out. `version` makes the content differ.
     fn release(&mut self, prune: Option<Prune>, version: u32) -> Pair {
         let mut objects: Identities = [object("v1", "ConfigMap", "object-0")].into_iter().collect();
@@ -29,89 +46,107 @@ impl Hub {
     }
 }
 
-/// Lets all clusters that are assigned something pass, until the rollouts have ended.
-fn roll_out(fixture: &mut RolloutFixture, clusters: &[&str]) {
-    for _ in 0..6 {
-        for name in clusters {
-            let number = fixture.hub.fleet.clusters()[*name].number;
-            let assigned = fixture.hub.fleet.assigned(&fixture.hub.bundle("web"), number);
-            assigned.into_iter().for_each(|pair| fixture.report_healthy(name, pair));
-        }
-        fixture.advance(11);
+/// Three clusters that run the marked object without a prune policy.
+fn start(policy: &str) -> RolloutFixture {
+    let mut hub = Hub::at_newest_level(&["a", "b", "c"]);
+    let first = hub.release(Some(Prune::Delete), 1);
+    hub.publish("c1", &[("web", first)]);
+    hub.policy = Some(Arc::new(serde_json::from_str(policy).unwrap()));
+    let mut fixture = RolloutFixture::over(hub);
+    pass(&mut fixture, &["a", "b", "c"]);
+    fixture
+}
+
+/// Lets these clusters report their assignment as healthy, and a soak end.
+fn pass(fixture: &mut RolloutFixture, clusters: &[&str]) {
+    fixture.advance(0);
+    for name in clusters {
+        let number = fixture.hub.fleet.clusters()[*name].number;
+        let assigned = fixture.hub.fleet.assigned(&fixture.hub.bundle("web"), number);
+        assigned.into_iter().for_each(|pair| fixture.report_healthy(name, pair));
     }
+    fixture.advance(11);
 }
 
 /// Cluster `c` is offline for these releases.
 fn missed(policies: &[Option<Prune>]) -> RolloutFixture {
-    let (mut fixture, _) = RolloutFixture::new(CANARY);
+    let mut fixture = start(ONE_WAVE);
+    let first = fixture.hub.bundle("web").assigned().get(&2).copied();
     fixture.set_offline(&["c"]);
     for (version, prune) in (2..).zip(policies) {
         let pair = fixture.hub.release(*prune, version);
         fixture.hub.publish(&format!("c{version}"), &[("web", pair)]);
-        roll_out(&mut fixture, &["a", "b"]);
+        pass(&mut fixture, &["a", "b"]);
     }
+    assert_eq!(fixture.hub.bundle("web").assigned().get(&2).copied(), first);
     fixture
+}
+
+fn reconnect(fixture: &mut RolloutFixture) -> Arc<Bundle> {
+    fixture.set_offline(&[]);
+    fixture.advance(1);
+    fixture.hub.bundle("web")
 }
 
 #[test]
 fn keep_reaches_a_cluster_that_was_offline() {
     let mut fixture = missed(&[Some(Prune::Keep), None, None]);
-    fixture.set_offline(&[]);
-    assert!(fixture.hub.bundle("web").has_goal(2) && fixture.hub.orphans_marked("web", 2));
+    assert!(reconnect(&mut fixture).has_goal(2));
+    assert!(fixture.hub.orphans_marked("web", 2), "{:?}", fixture.hub.bundle("web").assignments.permit(2));
 }
 
 #[test]
 fn keep_that_git_took_back_does_not() {
     let mut fixture = missed(&[Some(Prune::Keep), Some(Prune::Delete), None]);
-    fixture.set_offline(&[]);
-    assert_eq!(fixture.hub.bundle("web").assignments.permit(2).deletions, 1);
+    assert_eq!(reconnect(&mut fixture).assignments.permit(2).deletions, 1);
 }
 
 #[test]
 fn confirm_reaches_a_cluster_that_was_offline() {
     let mut fixture = missed(&[Some(Prune::Confirm), None]);
-    fixture.hub.approve("web", "r1");
-    roll_out(&mut fixture, &["a", "b"]);
-    fixture.set_offline(&[]);
-    assert!(!fixture.hub.bundle("web").has_goal(2) && fixture.hub.bundle("web").deletions.held().contains_key(&2));
+    assert_eq!(fixture.hub.removals_at_head("web", 2).confirms, 1);
+    let bundle = reconnect(&mut fixture);
+    assert!(!bundle.has_goal(2));
+    assert!(bundle.deletions.held().contains_key(&2));
 }
 
 #[test]
 fn a_deletion_from_forgotten_releases_needs_an_approval() {
-    let mut policies = vec![None; 3 * limits::RELEASES_KEPT];
-    policies[0] = Some(Prune::Keep);
+    let mut policies = vec![Some(Prune::Keep)];
+    policies.resize(limits::RELEASES_KEPT + 5, None);
     let mut fixture = missed(&policies);
-    fixture.set_offline(&[]);
-    assert!(fixture.hub.bundle("web").deletions.held().contains_key(&2));
+    assert_eq!(fixture.hub.removals_at_head("web", 2).unverified, [marked()].into());
+    assert!(reconnect(&mut fixture).deletions.held().contains_key(&2));
 }
 
 #[test]
 fn keep_holds_when_the_whole_bundle_is_removed() {
     let mut fixture = missed(&[Some(Prune::Keep)]);
     fixture.hub.publish("gone", &[]);
-    fixture.set_offline(&[]);
-    fixture.advance(11);
-    let bundle = fixture.hub.bundle("web");
-    let removals = guard::removals_for(&fixture.hub.fleet, ("main/web", &bundle), 2, &fixture.hub.facts).unwrap();
-    assert!(bundle.assignments.permit(2).orphans(&marked()) || removals.kept == [marked()]);
+    assert_eq!(fixture.hub.removals_at_head("web", 2).kept, [marked()]);
+    let permit = reconnect(&mut fixture).assignments.permit(2);
+    assert!(permit.orphans(&marked()) && permit.deletions == 1, "{permit:?}");
 }
 
 #[test]
 fn keep_holds_when_a_newer_commit_replaces_its_rollout() {
-    let (mut fixture, _) = RolloutFixture::new(CANARY);
-    for (commit, prune) in [("c2", Some(Prune::Keep)), ("c3", Some(Prune::Keep)), ("c4", None)] {
-        let pair = fixture.hub.release(prune, commit.as_bytes()[1].into());
-        fixture.hub.publish(commit, &[("web", pair)]);
+    let mut fixture = start(CANARY);
+    for (version, prune) in [(2, Some(Prune::Keep)), (3, Some(Prune::Keep)), (4, None)] {
+        let pair = fixture.hub.release(prune, version);
+        fixture.hub.publish(&format!("c{version}"), &[("web", pair)]);
     }
-    roll_out(&mut fixture, &["a", "b", "c"]);
-    let bundle = fixture.hub.bundle("web");
-    assert!(bundle.is_at_goal() && (0..3).all(|cluster| bundle.assignments.permit(cluster).deletions == 0));
+    for _ in 0..10 {
+        pass(&mut fixture, &["a", "b", "c"]);
+        let bundle = fixture.hub.bundle("web");
+        assert!((0..3).all(|cluster| bundle.assignments.permit(cluster).deletions == 0));
+    }
+    assert!(fixture.hub.bundle("web").is_at_goal());
 }
 
 #[test]
 fn keep_holds_if_it_was_assigned_and_never_applied() {
     for is_applied in [false, true] {
-        let mut hub = Hub::new(&["a"]);
+        let mut hub = Hub::at_newest_level(&["a"]);
         for (version, prune) in [(1, Some(Prune::Delete)), (2, Some(Prune::Keep)), (3, None)] {
             let pair = hub.release(prune, version);
             hub.publish(&format!("c{version}"), &[("web", pair)]);
@@ -125,13 +160,15 @@ fn keep_holds_if_it_was_assigned_and_never_applied() {
 
 #[test]
 fn keep_reaches_a_stage_that_skipped_the_commit() {
-    let mut hub = Hub::new(&["a", "b"]);
+    let mut hub = Hub::at_newest_level(&["a", "b"]);
+    let first = hub.release(Some(Prune::Delete), 1);
     for (version, prune) in [(1, Some(Prune::Delete)), (2, Some(Prune::Keep)), (3, None)] {
         let pair = hub.release(prune, version);
+        // The first commit installs both bundles at once. `dev` proves none of the others.
         let stage = |cluster: ClusterId, role| DesiredBundle {
             goal: vec![(pair, [cluster].into())],
-            stage: Some(role),
-            policy: Some(Arc::new(serde_json::from_str(r#"{"waves": [{}]}"#).unwrap())),
+            stage: (version > 1).then_some(role),
+            policy: (version > 1).then(|| Arc::new(serde_json::from_str(ONE_WAVE).unwrap())),
             ..DesiredBundle::default()
         };
         let stages = [("dev", stage(0, StageRole::First)), ("prod", stage(1, StageRole::After("main/dev".into())))];
@@ -139,21 +176,15 @@ fn keep_reaches_a_stage_that_skipped_the_commit() {
         let head = publish::Head { source: "main".into(), commit: format!("c{version}"), bundles, ..<_>::default() };
         publish::publish(&hub.fleet, &head).into_iter().for_each(|command| hub.queue.push(command));
         hub.run();
-        if version == 1 {
-            hub.report("a", "dev", hub.generation("a"), Some(pair));
-            hub.report("b", "prod", hub.generation("b"), Some(pair));
-        }
     }
-    let prod = hub.bundle("prod");
-    assert!(prod.assigned().contains_key(&1));
-    let promoted = prod.with_goal(prod.goals.latest_goal().clone());
-    let removals = guard::removals_for(&hub.fleet, ("main/prod", &promoted), 1, &hub.facts).unwrap();
+    assert_eq!(hub.fleet.assigned(&hub.bundle("prod"), 1), Some(first));
+    let removals = hub.removals_at_head("prod", 1);
     assert_eq!((&*removals.objects, &*removals.kept), (&[][..], &[marked()][..]));
 }
 
 #[test]
 fn a_job_named_by_version_ships_all_day() {
-    let mut hub = Hub::new(&["a"]);
+    let mut hub = Hub::at_newest_level(&["a"]);
     for version in 0..9 {
         let objects = [object("batch/v1", "Job", &format!("migrate-v{version}")), marked()];
         let pair = hub.facts.of(objects.into_iter().collect());
@@ -164,7 +195,7 @@ fn a_job_named_by_version_ships_all_day() {
 
 #[test]
 fn a_namespace_in_use_is_orphaned_without_an_approval() {
-    let mut hub = Hub::new(&["a"]);
+    let mut hub = Hub::at_newest_level(&["a"]);
     let namespace = Identity { namespace: String::new(), ..object("v1", "Namespace", "shop") };
     let releases = [vec![namespace.clone(), marked()], vec![marked()], vec![namespace.clone(), marked()]];
     for (version, objects) in releases.into_iter().enumerate() {

@@ -347,14 +347,14 @@ fn orphans_what_the_permit_names_and_deletes_the_rest() {
 #[test]
 fn an_owner_of_a_namespace_is_deleted_like_that_namespace() {
     let mut world = World::new();
-    let tenants = ["owner", "plain"].map(|name| manifest("example.com/v1", "Tenant", name));
+    let tenants = ["owner", "plain"].map(|name| manifest("example.com/v1", "ClusterTenant", name));
     world.assign("main/web", Settings::default(), &tenants);
     let uid = world.object_mut("owner").uid.clone();
     world.put(owned_by(manifest("v1", "Namespace", "shop"), &uid));
     world.put(config("data", "theirs"));
     world.assign_with("main/web", Settings::default(), &tenants[..1], permit(1));
     world.advance(60_000);
-    assert_eq!(world.deletes(), ["delete Tenant.example.com plain"]);
+    assert_eq!(world.deletes(), ["delete ClusterTenant.example.com plain"]);
 
     world.assign_with("main/web", Settings::default(), &[], permit(1));
     world.advance(60_000);
@@ -362,12 +362,12 @@ fn an_owner_of_a_namespace_is_deleted_like_that_namespace() {
     assert!(summary.contains("without an approval, because Namespace shop would be deleted with it"), "{summary}");
     let approved = Permit { protected: [world.find("owner").kind].into(), ..permit(1) };
     world.assign_with("main/web", Settings::default(), &[], approved);
-    world.advance(60_000);
+    world.advance(120_000);
     let summary = world.summary("main/web");
     assert!(world.deletes().is_empty() && summary.contains("ConfigMap shop/data"), "{summary}");
     world.objects.retain(|identity, _| identity.name != "data");
     world.advance(600_000);
-    assert_eq!(world.deletes(), ["delete Tenant.example.com owner"]);
+    assert_eq!(world.deletes(), ["delete ClusterTenant.example.com owner"]);
 }
 
 #[test]

@@ -19,5 +19,5 @@ pub(in crate::state::delivery) mod rename;
 pub(in crate::state) mod reverted_commits;
 pub(in crate::state) mod revisions;
 pub(super) mod revived;
-mod skipped;
+pub(in crate::state) mod skipped;
 pub(in crate::state::delivery) mod withheld;

@@ -208,17 +208,6 @@ impl Delivery {
         None
     }
 
-    /// Each revision's commit with a cluster's pair, newest first.
-    pub(super) fn pairs_by_commit<'a>(&self, bundle: &'a Bundle, cluster: ClusterId) -> Vec<(&'a str, Option<Pair>)> {
-        let mut content = self.newest_content(bundle, cluster);
-        let mut found = Vec::new();
-        for revision in bundle.past.revisions.iter().rev() {
-            found.push((&*revision.commit, content.map(|(pair, _)| pair)));
-            content = revision.undo.apply_to(cluster, content);
-        }
-        found
-    }
-
     fn newest_content<'a>(&self, bundle: &'a Bundle, cluster: ClusterId) -> Option<Content<'a>> {
         let pair = self.pair_of(bundle.goals.wanted().0.get(&cluster).copied())?;
         Some((pair, bundle.past.revisions.commits.get(cluster).map_or("", String::as_str)))
@@ -288,6 +277,21 @@ impl Delivery {
         let is_known = !pair.has_variables() && !bundle.assignments.discovered.contains(cluster);
         recorded.or_else(|| (bundle.past.revisions.is_empty() || is_known).then(by_release)?)
     }
+}
+
+/// Each revision's commit with a cluster's pair, newest first.
+pub(super) fn pairs_by_commit<'a>(
+    delivery: &Delivery,
+    bundle: &'a Bundle,
+    cluster: ClusterId,
+) -> Vec<(&'a str, Option<Pair>)> {
+    let mut content = delivery.newest_content(bundle, cluster);
+    let mut found = Vec::new();
+    for revision in bundle.past.revisions.iter().rev() {
+        found.push((&*revision.commit, content.map(|(pair, _)| pair)));
+        content = revision.undo.apply_to(cluster, content);
+    }
+    found
 }
 
 /// The pair that a cluster kept while revision `id` was withheld from it, if that came from a completed revision.
