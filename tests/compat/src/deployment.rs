@@ -111,20 +111,60 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
 /// Stored data is unreadable or changes, or a JSON field or metric is gone.
 pub fn check(folder: &Path) -> Result<()> {
     let (mut fleet, expected) = resume(folder)?;
+    let has_new_setting = has_new_setting(&fleet)?;
+    fleet.kill_spoke(CLUSTER);
+    fleet.kill_hub();
+    let mut after = stored(&fleet)?;
+    if has_new_setting {
+        after["goals"]["main/web"] = expected["goals"]["main/web"].clone();
+    }
+    for key in ["goals", "assignmentRoot", "objects"] {
+        ensure!(after[key] == expected[key], "{key} changed from {:#} to {:#}", expected[key], after[key]);
+    }
+
+    fleet.start_hub()?;
+    fleet.start_spoke(CLUSTER)?;
+    if has_new_setting {
+        release_again(&fleet)?;
+    }
     let check_metrics = || crate::check_list(&folder.join(METRICS), &metrics(&fleet)?);
     // Some metrics appear only once a background task has run. After a timeout, the error names the missing ones.
     fleet::wait_for("the released metrics", || Ok(check_metrics().is_ok())).or_else(|_| check_metrics())?;
     check_api_tokens(&fleet)?;
     crate::check_list(&folder.join(JSON_FIELDS), &json_fields(&mut fleet)?)?;
     fleet.kill_hub();
-    let after = stored(&fleet)?;
-    for key in ["goals", "assignmentRoot", "objects"] {
-        ensure!(after[key] == expected[key], "{key} changed from {:#} to {:#}", expected[key], after[key]);
-    }
     hub_command(&fleet, &["restore", "backup", "--dir", "restored", "--advertise", "127.0.0.1:0"])?;
     let restored = read_state(&fleet.dir().join("restored"))?;
     ensure!(goals(&restored) == expected["goals"], "the backup restores to other goals");
     Ok(())
+}
+
+fn awaits_approval(fleet: &Fleet) -> Result<bool> {
+    Ok(fleet.drover(&["rollout", "list"])?.contains("awaiting approval"))
+}
+
+/// Up to 0.5.0, `restartOnChange` had another default. Fails if anything but that setting waits for an approval.
+fn has_new_setting(fleet: &Fleet) -> Result<bool> {
+    if !awaits_approval(fleet)? {
+        return Ok(false);
+    }
+    let diff = fleet.drover(&["rollout", "diff", "web"])?;
+    let own = diff.lines().skip_while(|line| !line.ends_with(&format!("cluster: {CLUSTER}"))).skip(1);
+    let is_apply_rules = |line: &&str| line.starts_with("/apply_rules");
+    let changes = own.map(str::trim).take_while(|line| !line.is_empty()).filter(|line| !is_apply_rules(line));
+    ensure!(changes.eq(["! bundle settings", "+ /restarts_on_any_change: true"]), "{diff}");
+    Ok(true)
+}
+
+/// Approves the new setting, and ends a rollout like the last one of the recording.
+fn release_again(fleet: &Fleet) -> Result<()> {
+    fleet.drover(&["rollout", "approve", "web"])?;
+    fleet.wait("the approved rendering", |status| {
+        status["sources"][0]["commit"].as_str().is_some_and(|head| fleet::is_settled(status, head))
+    })?;
+    fleet.repo.write("web/more.yaml", &tests_wire::hub::config_map("more", "two"))?;
+    fleet.wait_settled(&fleet.repo.commit("third")?)?;
+    fleet::wait_for("the rollout to end", || Ok(drover_json(fleet, "rollout describe web")?["state"] == "done"))
 }
 
 /// Finishes one rotation and leaves a second one running, so that the files have every part of their format.
@@ -161,7 +201,7 @@ fn check_api_tokens(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// Unpacks the fleet, checks what it stored, starts it and waits until it has settled.
+/// Unpacks the fleet, checks what it stored, starts it and waits until it has settled or needs an approval.
 fn resume(folder: &Path) -> Result<(Fleet, Json)> {
     let mut fleet = Fleet::new()?;
     fs::remove_dir_all(fleet.hub_dir())?;
@@ -181,7 +221,7 @@ fn resume(folder: &Path) -> Result<(Fleet, Json)> {
     let head = fleet.repo.commit("no change")?;
     fleet.start_hub()?;
     fleet.adopt_spoke(CLUSTER, Backend::Memory)?;
-    fleet.wait_settled(&head)?;
+    fleet::wait_for("the commit", || Ok(fleet::is_settled(&fleet.status()?, &head) || awaits_approval(&fleet)?))?;
     fleet::wait_for("the spoke to report", || {
         let status = fleet.status()?;
         Ok(fleet::bundle(&status, CLUSTER, "main/web").is_some_and(|bundle| bundle["objects"].as_u64() > Some(0)))

@@ -16,11 +16,12 @@ use crate::storage::commit_notes::CommitNote;
 pub(super) struct Inherited(BTreeSet<String>);
 
 impl Inherited {
-    /// For the first computation of a source by this leader.
+    /// For the first computation of a source by this leader. If it cannot tell what the commits have touched, as after a
+    /// force-push or a move of the source, it inherits every bundle.
     pub(super) fn at_start(fleet: &Fleet, source: &str, edited: &Edited) -> Self {
         let prefix = format!("{source}/");
         let own = fleet.bundles().keys().filter(|name| name.starts_with(&prefix));
-        Self(own.filter(|name| !edited.contains(name)).cloned().collect())
+        Self(own.filter(|name| !edited.names(name)).cloned().collect())
     }
 
     pub(super) fn after(&self, commits: &[CommitNote]) -> Self {
@@ -48,8 +49,8 @@ impl Inherited {
         self.0.retain(|name| goals.held.contains_key(name) || is_waiting(name));
         let note = |name: &String| {
             let message = format!(
-                "this hub renders {name} differently than the previous one, although no commit has changed it, so its \
-                 rollout needs an approval; review it with `drover rollout diff {name}`"
+                "this hub renders {name} differently than the previous one, and knows of no commit that changed it, so \
+                 its rollout needs an approval; review it with `drover rollout diff {name}`"
             );
             Some(catalog.bundles.get(name)?.defect("", message).as_note())
         };
