@@ -74,7 +74,11 @@ pub fn run(text: &str) -> anyhow::Result<String> {
             None => print(&tree, &mut out),
         }
         // The catalog is stored, so check that it survives serialization.
-        last = Some(Catalog::decode(&tree.catalog().encode())?);
+        // The names of invalid policies are found again by each parse.
+        let invalid_policies = tree.catalog().invalid_policies.clone();
+        let mut stored = Catalog::decode(&tree.catalog().encode())?;
+        stored.invalid_policies = invalid_policies;
+        last = Some(stored);
         anyhow::ensure!(last.as_ref() == Some(tree.catalog()), "the catalog changed during serialization");
         before = Some(tree);
     }

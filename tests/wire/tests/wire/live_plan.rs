@@ -9,7 +9,8 @@ use tests_wire::hub::{Hub, config_map};
 use tonic::Code;
 
 const PLAN: &str = "plan --live --against main --source team --root stub --as team";
-const MAY: &str = "{namespaces: [shop], clusters: {selector: {matchLabels: {open: all}}}}";
+const MAY: &str =
+    "{declare: [Bundle, RolloutPolicy], namespaces: [shop], clusters: {selector: {matchLabels: {open: all}}}}";
 
 fn declaration(kind: &str, name: &str, spec: &str) -> String {
     format!("---\napiVersion: drover.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {spec}\n")
@@ -24,14 +25,15 @@ fn source(team: &Repo, may: &str) -> String {
     declaration("Source", "team", &format!("{{url: '{}', may: {may}}}", team.dir().display()))
 }
 
-/// No cluster is declared, and the team's copy of its Source has no limits.
+/// No cluster is declared, and the team's copy of its Source allows more than the merged one.
 fn start() -> Result<(Hub, Repo)> {
     let mut hub = Hub::start_with(&[("drover.yaml", &bundle("web", "")), ("app/map.yaml", &config_map("web", "one"))])?;
     let team = Repo::new(hub.fleet.dir().join("team"))?;
     team.write("drover.yaml", &bundle("app", "serviceAccount: deployer"))?;
     team.write("app/map.yaml", &config_map("app", "one"))?;
     team.commit("first")?;
-    Repo::new(hub.fleet.dir().join("stub"))?.write("drover.yaml", &source(&team, "{}"))?;
+    let wide = "{declare: [Bundle, RolloutPolicy], namespaces: ['*']}";
+    Repo::new(hub.fleet.dir().join("stub"))?.write("drover.yaml", &source(&team, wide))?;
     let scope = "sources: [team], clusters: {selector: {matchLabels: {region: europe}}}";
     hub.commit("roles.drover.yaml", &binding("team", "operator", "Operator tom", scope))?;
     hub.commit("team.drover.yaml", &source(&team, MAY))?;

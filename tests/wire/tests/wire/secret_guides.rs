@@ -38,7 +38,7 @@ fn follow_secrets(user: &User) -> Result<()> {
         kubectl config set-context none --cluster none; kubectl config use-context none";
     user.shell(context, 0)?;
     add_rule(user, SECRETS, "")?;
-    user.bundle("shop", json!({}))?;
+    user.bundle("shop", json!({"namespace": "shop"}))?;
     user.shell(block(SECRETS, "--from-literal password=hunter")?, 0)?;
     user.wait_applied("paris", "shop")
 }

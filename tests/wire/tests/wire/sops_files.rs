@@ -95,7 +95,8 @@ fn kustomization_selects_the_json_escapes_of_sops() -> Result<()> {
     let user = User::new()?;
     write_files(&user, "^password$")?;
     for (head, expected) in [("", "public&"), ("metadata: {annotations: {drover.dev/sops-json: exact}}", "u0026")] {
-        user.write("db/kustomization.yaml", &format!("{head}\nconfigMapGenerator: [{{name: g, files: [a.json]}}]\n"))?;
+        let content = "resources: [a.yaml]\nconfigMapGenerator: [{name: g, files: [a.json]}]";
+        user.write("db/kustomization.yaml", &format!("{head}\n{content}\n"))?;
         let rendered = user.shell("drover render db --cluster paris", 0)?;
         ensure!(rendered.contains(expected), "{rendered}");
     }
@@ -163,7 +164,7 @@ fn spoke_decrypts_only_for_the_sources_of_a_key() -> Result<()> {
             &sops::encrypt_secrets(&secret(name).replace("{name: ", "{namespace: root, name: "), key)?,
         )?;
         // The hub lets the team have these files decrypted, so only the spoke's limit is left.
-        copies.write(&declaration, &user.read(&declaration)?)?;
+        copies.write(&declaration, &user.read(&declaration)?.replace("root", "team"))?;
         copies.write(&format!("{name}/kustomization.yaml"), "namespace: team\nresources: [a.yaml]\n")?;
         copies.write(&manifest, &user.read(&manifest)?)?;
     }

@@ -125,6 +125,8 @@ fn value_from_another_source_is_used_only_if_a_peer_runs_it() -> Result<()> {
     let mut shop = Shop::new(&document("VariableSet", "all", "selector: {}, variables: {tag: one}"))?;
     shop.write("db/drover.yaml", &stages("db", ""))?;
     shop.write("db/db.yaml", &config_map("db", "1"))?;
+    // Here the team's repository has the bundle `web`.
+    shop.write("drover.unread", "web/templates\n")?;
     let team = Repo::new(shop.fleet.dir().join("team"))?;
     let release = |version: &str, policy: &str| {
         team.write(BUNDLES, &(single(VARIABLES) + &document("RolloutPolicy", "prod", policy)))?;
