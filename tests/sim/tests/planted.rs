@@ -166,7 +166,7 @@ fn no_watch_without_hub() {
 
 #[test]
 fn render_gap_hidden() {
-    assert_detected(142, Bug::RenderGapHidden, "guard");
+    assert_detected(171, Bug::RenderGapHidden, "guard");
 }
 
 #[test]
