@@ -235,11 +235,15 @@ fn a_change_computes_only_its_clusters() {
     choices.clusters[1][3] = 2;
     assert_eq!(publisher.publish_fully(&choices), "facts [1]", "another fact");
     choices.sets[1] = 5;
-    assert_eq!(publisher.publish_fully(&choices), "facts [2, 3, 4], plain [2, 3, 4]", "`early` awaits a rendering");
+    assert_eq!(
+        publisher.publish_fully(&choices),
+        "edge [2, 3, 4], facts [2, 3, 4], plain [2, 3, 4]",
+        "`early` awaits a rendering"
+    );
     assert_eq!(publisher.scopes, [("main/early".to_owned(), Some(vec![2, 3, 4]))].into());
     choices.files[0] = 1;
     assert_eq!(publisher.publish_fully(&choices), "");
-    assert_eq!(publisher.scopes, [("main/plain".to_owned(), None)].into());
+    assert_eq!(publisher.scopes, [("main/edge".to_owned(), None), ("main/plain".to_owned(), None)].into());
 }
 
 proptest! {

@@ -154,7 +154,8 @@ fn certificates_are_replaced_by_rollouts_and_the_password_stays_hidden() -> Resu
 
     fleet.drover(&["freeze", "-l", "tier!=lab", "--for", "48h", "--reason", "a sale"])?;
     clock.set(FaultConfig { clock_millis: 17 * 3_600_000, ..FaultConfig::default() })?;
-    wait_for("the freeze to hold the renewal", || Ok(fleet.drover(&["rollout", "describe", "web"])?.contains("sale")))?;
+    let is_held = |text: String| text.contains("not up to date") && text.contains("held by freeze");
+    wait_for("the freeze to hold the renewal", || Ok(fleet.drover(&["explain", "east", "web"]).is_ok_and(is_held)))?;
     let variants =
         |status: &Json| JOINED.map(|cluster| bundle(status, cluster, "main/web").map(|one| one["variant"].clone()));
     assert_eq!(variants(&fleet.status()?), renamed);
