@@ -47,12 +47,15 @@ const FILES: &[(&str, &[&str])] = &[
     ("apps/x/a.yaml", &["a: 1", "a: 2", ABSENT]),
     ("apps/y/a.yaml", &[ABSENT, "a: 1"]),
     ("apps/y/bad\tname", &[ABSENT, ABSENT, "a: 1"]),
+    ("../outside.md", &["one", "two"]),
     ("plain/c.yam", &[ABSENT, ABSENT, POD, "c: 1"]),
     ("base/c.yaml", &[ABSENT, ABSENT, POD]),
     ("stray/set.yaml", &[ABSENT, POD, "VariableSet more variables: {size: l}"]),
     ("drover.unread", &["plain/more.drover.yml\npatch.yaml", ABSENT, "plain", "stray"]),
-    ("../outside.md", &["one", "two"]),
 ];
+
+/// The number of last entries in `FILES` that are unread, or list unread files. No recipe loads them.
+const UNREAD: usize = 4;
 
 struct Repository(tempfile::TempDir);
 
@@ -124,7 +127,12 @@ fn plan(previous: PreviousPlan, catalog: &Arc<Catalog>, recipes: &Arc<SourceReci
 }
 
 /// Returns the number of recipes that were reused, and of commits that exceeded the limit.
-async fn compare_with_fresh(seed: u8, commits: u8, loaded_bytes_max: u64) -> (usize, usize) {
+async fn compare_with_fresh(
+    seed: u8,
+    commits: u8,
+    edited: &[(&str, &[&str])],
+    loaded_bytes_max: u64,
+) -> (usize, usize) {
     let (repository, fleet) = (Repository::new(), Fleet::new("hub"));
     let options = repository.options(loaded_bytes_max);
     let (mut compiled, mut planned) = (Box::<Compilation>::default(), PreviousPlan::default());
@@ -133,7 +141,7 @@ async fn compare_with_fresh(seed: u8, commits: u8, loaded_bytes_max: u64) -> (us
     for step in 0..commits {
         let random = Digest::of(&[seed, step]).0.map(usize::from);
         for edit in random[4..].chunks(2).take(1 + random[0] % 4) {
-            let (path, versions) = FILES[edit[0] % FILES.len()];
+            let (path, versions) = edited[edit[0] % edited.len()];
             repository.write(path, versions.get(edit[1] % (versions.len() + 1)).unwrap_or(&versions[0]));
         }
         history.push(repository.commit());
@@ -178,14 +186,14 @@ async fn compare_with_fresh(seed: u8, commits: u8, loaded_bytes_max: u64) -> (us
 #[tokio::test]
 async fn reused_work_equals_a_fresh_computation() {
     for seed in 0..tests_sweep::sample_or_whole(1, 3) {
-        let (reused, _) = Box::pin(compare_with_fresh(seed, 80, u64::MAX)).await;
+        let (reused, _) = Box::pin(compare_with_fresh(seed, 80, FILES, u64::MAX)).await;
         assert!(reused > 80, "seed {seed} reused only {reused} recipes");
     }
 }
 
 #[tokio::test]
 async fn the_limit_on_loaded_files_holds_the_same_bundles() {
-    let (reused, over_limit) = Box::pin(compare_with_fresh(3, 80, 125)).await;
+    let (reused, over_limit) = Box::pin(compare_with_fresh(3, 80, &FILES[..FILES.len() - UNREAD], 125)).await;
     assert!(reused > 0 && over_limit > 0, "{reused} reused, {over_limit} over the limit");
 }
 

@@ -123,6 +123,8 @@ fn proven_commit_is_fetched_if_the_mirror_lacks_it() -> Result<()> {
 #[ignore = "slow end-to-end test"]
 fn value_from_another_source_is_used_only_if_a_peer_runs_it() -> Result<()> {
     let mut shop = Shop::new(&document("VariableSet", "all", "selector: {}, variables: {tag: one}"))?;
+    // The team has its own `web`.
+    shop.write("drover.unread", "web")?;
     shop.write("db/drover.yaml", &stages("db", ""))?;
     shop.write("db/db.yaml", &config_map("db", "1"))?;
     // Here the team's repository has the bundle `web`.
