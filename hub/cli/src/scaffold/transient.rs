@@ -2,7 +2,11 @@
 //!
 //! A worktree reports both as `RenderFailed`, so its failed bundles are rendered again for the typed error.
 
-use hub_desired::desired::{Inputs, RecipeOptions, RenderPlan, Renderings, SharedDeclarations, source_recipes};
+use std::collections::VecDeque;
+
+use hub_desired::desired::{
+    Inputs, RecipeOptions, RenderPlan, Renderings, SharedDeclarations, kube_version, source_recipes,
+};
 use hub_desired::source::catalog::{Defect, DefectReason};
 use hub_desired::source::tree::Snapshot;
 use hub_render::Renderer;
@@ -22,14 +26,17 @@ pub(super) fn failure(worktree: &Worktree, snapshot: &Snapshot, renderer: &Rende
         renderings: &Renderings::default(),
         tools: &renderer.tools(),
     };
-    let all = RenderPlan::of(inputs, |_| true).inputs();
     for bundle in catalog.bundles.keys() {
         let Some(defect) = failed.iter().find(|defect| defect.bundle.as_ref() == Some(bundle)) else { continue };
-        let mut is_lasting = false;
-        for input in all.iter().filter(|input| input.bundle == *bundle) {
-            match renderer.render(input, |path| snapshot.read(path).cloned(), &|| true) {
+        let mut plan = RenderPlan::of(inputs, |input| input.bundle == *bundle);
+        let (mut pending, mut is_lasting) = (VecDeque::from(plan.inputs()), false);
+        while let Some(input) = pending.pop_front() {
+            match renderer.render(&input, |path| snapshot.read(path).cloned(), &|| true) {
                 Err(error) if error.is_transient => return error.defects.into_iter().next(),
                 Err(_) => is_lasting = true,
+                Ok(rendered) if rendered.variant == kube_version::variant() => {
+                    pending.extend(plan.split_by_version(inputs.clusters, |probe| *probe == input.digest));
+                }
                 // The checks of late values are further renderings, which can have failed.
                 Ok(_) => is_lasting |= input.late.is_some(),
             }
