@@ -88,6 +88,12 @@ impl Options {
         own.or_else(of_glob).filter(|(_, file)| !file.is_disabled).map(|(path, _)| path)
     }
 
+    /// Whether the last import left restarts on for this unit. An update keeps that, because it must change no cluster.
+    pub(crate) fn restarted_pods(&self, unit: &Unit) -> bool {
+        let file = self.enabled_file(unit).and_then(|path| self.earlier.get(path));
+        file.is_some_and(|file| !file.text.contains("restartOnChange: false"))
+    }
+
     pub(crate) fn was_enabled(&self, unit: &Unit) -> bool {
         self.enabled_file(unit).is_some()
     }

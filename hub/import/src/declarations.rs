@@ -452,6 +452,7 @@ impl Writer<'_> {
                 false => needed.extend(dependencies::entries(name, &bundle.units, links, &self.sites.profiles)),
             }
         }
+        let has_restarted = bundle.units.iter().any(|unit| self.context.options.restarted_pods(unit));
         let mut spec = content::of(&bundle.units, &format!("{OUTPUT_FOLDER}/bundles"), &self.sites.profiles);
         spec.extend(compact(json!({
             "dependsOn": needed,
@@ -461,7 +462,7 @@ impl Writer<'_> {
             "onRemoval": settings.orphans.then_some("orphan"),
             "postHooks": settings.runs_post_hooks_after_apply.then_some("afterApply"),
             // The digest that restarts Pods would also restart them at the takeover.
-            "restartOnChange": is_shared.then_some(false),
+            "restartOnChange": (is_shared && !has_restarted).then_some(false),
             "rollout": policies::of(&bundle.units).map(|(name, _)| name),
             "serviceAccount": settings.service_account,
             "takeOverHelmRelease": settings.helm_release,

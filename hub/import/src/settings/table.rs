@@ -304,7 +304,7 @@ pub(super) const SECTIONS: &[Section] = &[
         rows: &[Row {
             settings: "policy filterTags imageRepositoryRef interval digestReflectionPolicy",
             becomes: "An ImagePolicy",
-            commit: "Drover also writes the digest",
+            commit: "A marked image gets a digest if it has one",
             drift: NO_EFFECT,
         }],
     },

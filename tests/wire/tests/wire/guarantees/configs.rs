@@ -74,7 +74,7 @@ fn changed_secret_restarts_a_dependent_through_its_own_gates() -> Result<()> {
     ensure!(shop.pod_template("dev", "web")? == dev, "a label restarted the dependent");
 
     shop.write("db/login.yaml", &login("second", "v2"))?;
-    let plan = shop.in_checkout(&["plan", "--against", "HEAD"])?;
+    let plan = shop.in_checkout(&["plan", "--against", "HEAD", "--source"])?;
     ensure!(plan.contains("shop/web (restarts"), "{plan}");
     shop.push()?;
     shop.await_restart("dev", "web", &dev)?;
