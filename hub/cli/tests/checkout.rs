@@ -380,6 +380,7 @@ fn lint_fails_on_a_secret_that_should_be_encrypted() {
         ("app/a.yaml", &plain, Some(".sops.yaml"), Some("a rule in .sops.yaml is for this file")),
         ("app/a.yaml", &plain, Some("app/.sops.yaml"), Some("a rule in .sops.yaml is for this file")),
         ("app/a.yaml", &partly, None, Some("the stringData of a Secret in it is not encrypted")),
+        ("app/a.sops.yaml", &secret(json!({"password": "x7${Qp9!z"})), None, Some("named like a SOPS file")),
         ("app/a.yaml", &plain, None, None),
         ("app/a.yaml", &secret(json!({"level": "${level}"})), Some(".sops.yaml"), None),
     ] {

@@ -53,6 +53,6 @@ pub use probe::Probed;
 pub use pushed::{Pushed, PushedCommit, pushed};
 pub use read::{Tree, fill, inspect, read, read_declarations, sizes};
 pub use schedule::{Failure, Locality, Schedule};
-pub use short_lived::with_short_lived_words;
+pub use short_lived::{with_removed_words, with_short_lived_words};
 pub use source::{Fetched, Signers, Source, host, locality};
 pub use update::{ImageUpdate, PolicyUpdate, UpdateReport, WriteOptions};

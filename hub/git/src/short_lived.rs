@@ -1,11 +1,11 @@
-//! Finds the commits of a push that add a word to a file, where the head no longer has it.
+//! Finds the commits of a push that bring or take words which the hub may never have seen in a head.
 
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::Path;
 
 use gix::ObjectId;
-use gix::bstr::ByteSlice as _;
+use gix::bstr::{BString, ByteSlice as _};
 use gix::diff::tree::recorder::Change;
 use gix::diff::tree::{Recorder, State};
 use gix::objs::TreeRefIter;
@@ -23,51 +23,79 @@ pub async fn with_short_lived_words(
     head: &str,
     words: &'static [&'static str],
 ) -> Result<BTreeSet<String>, ReadError> {
-    let earlier = commits.iter().filter(|commit| commit.id != head);
-    let pairs = earlier.filter_map(|commit| Some((commit.parents.first()?, &commit.id)));
+    // The head comes first, and cannot differ from itself.
+    let (head, earlier) = (parse(head)?, commits.get(1..).unwrap_or_default());
+    select(dir, earlier, move |repository, change| {
+        let at_head = repository.find_commit(head)?.tree()?;
+        let last = at_head.lookup_entry(change.path.split_str("/"))?.map(|entry| entry.object_id());
+        if last == change.new {
+            return Ok(false);
+        }
+        let added = count(repository, change.new, words)?;
+        Ok(added > 0 && added > count(repository, change.old, words)? && added > count(repository, last, words)?)
+    })
+    .await
+}
+
+/// The ids of those `commits` that remove one of the `words` from a file, or cannot be compared with their first parent.
+pub async fn with_removed_words(
+    dir: &Path,
+    commits: &[PushedCommit],
+    words: &'static [&'static str],
+) -> Result<BTreeSet<String>, ReadError> {
+    select(dir, commits, move |repository, change| {
+        Ok(count(repository, change.old, words)? > count(repository, change.new, words)?)
+    })
+    .await
+}
+
+struct FileChange {
+    path: BString,
+    old: Option<ObjectId>,
+    new: Option<ObjectId>,
+}
+
+/// The ids of the commits with a change that passes `test`.
+async fn select(
+    dir: &Path,
+    commits: &[PushedCommit],
+    test: impl Fn(&gix::Repository, &FileChange) -> Result<bool, Box<dyn Error>> + Send + 'static,
+) -> Result<BTreeSet<String>, ReadError> {
+    let pairs = commits.iter().filter_map(|commit| Some((commit.parents.first()?, &commit.id)));
     let pairs =
         pairs.map(|(parent, commit)| Ok([parse(parent)?, parse(commit)?])).collect::<Result<Vec<_>, ReadError>>()?;
     if pairs.is_empty() {
         return Ok(BTreeSet::new());
     }
-    let head = parse(head)?;
     on_mirror(dir.to_owned(), move |repository| {
-        let found = pairs.into_iter().filter(|&[parent, commit]| {
-            adds_short_lived_word(repository, [parent, commit, head], words).unwrap_or(true)
-        });
+        let passes = |change: &FileChange| test(repository, change).unwrap_or(true);
+        let found = pairs
+            .into_iter()
+            .filter(|&pair| changed_files(repository, pair).ok().is_none_or(|changes| changes.iter().any(passes)));
         Ok(found.map(|[_, commit]| commit.to_string()).collect())
     })
     .await
 }
 
-fn adds_short_lived_word(
+fn changed_files(
     repository: &gix::Repository,
-    [parent, commit, head]: [ObjectId; 3],
-    words: &[&str],
-) -> Result<bool, Box<dyn Error>> {
-    let tree = |id: ObjectId| -> Result<gix::Tree<'_>, Box<dyn Error>> { Ok(repository.find_commit(id)?.tree()?) };
-    let (before, after, at_head) = (tree(parent)?, tree(commit)?, tree(head)?);
+    [parent, commit]: [ObjectId; 2],
+) -> Result<Vec<FileChange>, Box<dyn Error>> {
+    let (before, after) = (repository.find_commit(parent)?.tree()?, repository.find_commit(commit)?.tree()?);
     let mut changes = Recorder::default();
     let [old, new] = [&before, &after].map(|tree| TreeRefIter::from_bytes(&tree.data, repository.object_hash()));
     gix::diff::tree(old, new, State::default(), &repository.objects, &mut changes)?;
-    for change in changes.records {
-        let (previous, blob, path) = match change {
-            Change::Addition { entry_mode, oid, path, .. } if entry_mode.is_blob() => (None, oid, path),
-            Change::Modification { entry_mode, previous_oid, oid, path, .. } if entry_mode.is_blob() => {
-                (Some(previous_oid), oid, path)
+    let of_file = |change: Change| {
+        let (entry_mode, path, old, new) = match change {
+            Change::Addition { entry_mode, oid, path, .. } => (entry_mode, path, None, Some(oid)),
+            Change::Deletion { entry_mode, oid, path, .. } => (entry_mode, path, Some(oid), None),
+            Change::Modification { entry_mode, previous_oid, oid, path, .. } => {
+                (entry_mode, path, Some(previous_oid), Some(oid))
             }
-            _ => continue,
         };
-        let last = at_head.lookup_entry(path.split_str("/"))?.map(|entry| entry.object_id());
-        if last == Some(blob) {
-            continue;
-        }
-        let added = count(repository, Some(blob), words)?;
-        if added > 0 && added > count(repository, previous, words)? && added > count(repository, last, words)? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+        entry_mode.is_blob().then_some(FileChange { path, old, new })
+    };
+    Ok(changes.records.into_iter().filter_map(of_file).collect())
 }
 
 /// A file that is too large to be deployed has none.

@@ -16,6 +16,14 @@ pub fn is_ciphertext(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
 
+/// Whether a text has a reference such as `${password}`, which a password of random characters is unlikely to have.
+fn has_variable(text: &str) -> bool {
+    let is_name =
+        |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-/".contains(c));
+    let mut references = text.split("${").skip(1).filter_map(|rest| rest.split_once('}'));
+    references.any(|(inside, _)| inside.split([':', '=', '|']).next().is_some_and(is_name))
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Node {
@@ -89,9 +97,7 @@ impl Node {
             return items.iter().find_map(Self::plain_secret_field);
         }
         let is_literal = |(key, value): &(String, Self)| {
-            value.has_values()
-                && !key.ends_with("_unencrypted")
-                && !value.text().is_some_and(|text| text.contains("${"))
+            value.has_values() && !key.ends_with("_unencrypted") && !value.text().is_some_and(has_variable)
         };
         let is_plain = |values: &Self| values.ciphertexts().is_empty() && values.entries().iter().any(is_literal);
         VALUE_FIELDS.into_iter().find(|field| self.is_secret() && self.get(field).is_some_and(is_plain))

@@ -97,6 +97,11 @@ pub trait Facts {
         Some(Arc::default())
     }
 
+    /// Whether those defects keep the hub from rendering a change that the bundle got after `commit`.
+    fn hides_change_after(&self, _defects: &Digest, _bundle: &str, _commit: &str) -> bool {
+        false
+    }
+
     /// The bundles that a variant depends on; `None` while its body is missing.
     fn depends_on(&self, _: &Digest) -> Option<Vec<Dependency>> {
         Some(Vec::new())

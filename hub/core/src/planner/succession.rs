@@ -121,6 +121,14 @@ pub fn check_approval(fleet: &Fleet, facts: &dyn Facts, name: &str, action: &Rol
     if before.is_some_and(|before| before.goal == rollout.goal && before.ignores_revert()) {
         return Ok(());
     }
+    let commit = &rollout.commit;
+    let head = fleet.sources().get(name.split('/').next().unwrap_or_default()).and_then(|source| source.head.as_ref());
+    if head.is_some_and(|head| facts.hides_change_after(&head.defects, name, commit)) {
+        return Err(format!(
+            "{name} has a defect, so the hub cannot tell whether Git has since reverted commit {commit:.8}; fix the \
+             defect that `drover status` lists, and approve again"
+        ));
+    }
     let mut finder = RevertFinder::default();
     let is_reverted = |cluster: ClusterId| {
         bundle.assigned().contains_key(&cluster)
@@ -131,7 +139,6 @@ pub fn check_approval(fleet: &Fleet, facts: &dyn Facts, name: &str, action: &Rol
     if !(outdated - &rollout.turns.ahead.0 - &bundle.goals.other_stages().0).into_iter().any(is_reverted) {
         return Ok(());
     }
-    let commit = &rollout.commit;
     let next_step = match bundle.goals.promoted_from() {
         Some(_) => format!(
             "approve a newer commit of `drover get stages`, or deploy this one anyway with `drover rollout hotfix {name} \

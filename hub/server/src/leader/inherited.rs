@@ -13,7 +13,11 @@ use super::edits::Edited;
 use crate::storage::commit_notes::CommitNote;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Inherited(BTreeSet<String>);
+pub(super) struct Inherited {
+    bundles: BTreeSet<String>,
+    /// Those that a defect holds. Nobody has seen their new rendering, so the commit that fixes one does not approve it.
+    defective: BTreeSet<String>,
+}
 
 impl Inherited {
     /// For the first computation of a source by this leader. If it cannot tell what the commits have touched, as after a
@@ -21,16 +25,17 @@ impl Inherited {
     pub(super) fn at_start(fleet: &Fleet, source: &str, edited: &Edited) -> Self {
         let prefix = format!("{source}/");
         let own = fleet.bundles().keys().filter(|name| name.starts_with(&prefix));
-        Self(own.filter(|name| !edited.names(name)).cloned().collect())
+        Self { bundles: own.filter(|name| !edited.names(name)).cloned().collect(), ..Self::default() }
     }
 
     pub(super) fn after(&self, commits: &[CommitNote]) -> Self {
         let is_touched = |name: &String| commits.iter().any(|commit| commit.bundles.contains(name));
-        Self(self.0.iter().filter(|name| !is_touched(name)).cloned().collect())
+        let kept = self.bundles.iter().filter(|name| self.defective.contains(*name) || !is_touched(name));
+        Self { bundles: kept.cloned().collect(), ..Self::default() }
     }
 
     pub(super) fn contains(&self, bundle: &str) -> bool {
-        self.0.contains(bundle)
+        self.bundles.contains(bundle)
     }
 
     /// Keeps the bundles that are held or still wait, and returns a note for each that waits. `gated` are those of the
@@ -46,14 +51,16 @@ impl Inherited {
             true => fleet.bundles().get(name).is_some_and(|bundle| publish::is_unfinished(bundle)),
             false => gated.contains(name) && goals.bundles.contains_key(name),
         };
-        self.0.retain(|name| goals.held.contains_key(name) || is_waiting(name));
+        self.bundles.retain(|name| goals.held.contains_key(name) || is_waiting(name));
+        let is_defective = |name: &&String| goals.held.contains_key(*name) && !goals.rendering.contains(*name);
+        self.defective = self.bundles.iter().filter(is_defective).cloned().collect();
         let note = |name: &String| {
             let message = format!(
-                "this hub renders {name} differently than the previous one, and knows of no commit that changed it, so \
+                "this hub renders {name} differently than the previous one, perhaps without any change in Git, so \
                  its rollout needs an approval; review it with `drover rollout diff {name}`"
             );
             Some(catalog.bundles.get(name)?.defect("", message).as_note())
         };
-        self.0.iter().filter(|name| is_waiting(name)).filter_map(note).collect()
+        self.bundles.iter().filter(|name| is_waiting(name)).filter_map(note).collect()
     }
 }

@@ -33,6 +33,10 @@ impl Facts for StatusStore {
         self.bodies.unrendered_keeps(defects)
     }
 
+    fn hides_change_after(&self, defects: &Digest, bundle: &str, commit: &str) -> bool {
+        self.bodies.defects(defects).is_some_and(|stored| stored.hides_change_after(bundle, commit))
+    }
+
     fn pending_template(&self, table: &Digest) -> Option<Digest> {
         self.bodies.pending_template(table)
     }

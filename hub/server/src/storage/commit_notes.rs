@@ -36,7 +36,7 @@ pub struct CommitNote {
     /// The ImagePolicies that it updates; empty unless the hub wrote it. From level 11.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub image_policies: BTreeSet<String>,
-    /// Whether it may keep an object that the head of its push no longer has. The hub has not rendered it.
+    /// Whether it adds or removes a marker that may keep an object, and that may be in no release.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub may_keep_objects: bool,
 }

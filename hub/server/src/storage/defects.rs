@@ -96,8 +96,16 @@ impl Defects {
         self.notes.iter().filter(of_bundle).map(|entry| &entry.note).collect()
     }
 
+    /// Whether a defect holds the bundle, and a commit after `commit` may have changed it.
+    pub(crate) fn hides_change_after(&self, bundle: &str, commit: &str) -> bool {
+        let is_error = |defect: &&Defect| !defect.note && defect.reason != Some(DefectReason::Rendering);
+        let mut later = self.commits.iter().take_while(|note| note.id != commit);
+        self.defects.iter().filter(is_error).any(|defect| defect.bundle.as_deref() == Some(bundle))
+            && later.any(|note| note.bundles.contains(bundle))
+    }
+
     /// The bundles that these defects hold.
-    fn held_bundles(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn held_bundles(&self) -> impl Iterator<Item = &String> {
         self.defects.iter().filter(|defect| !defect.note).filter_map(|defect| defect.bundle.as_ref())
     }
 }

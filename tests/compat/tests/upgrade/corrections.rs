@@ -40,11 +40,13 @@ fn deployment(name: &str, container_fields: &str) -> String {
 }
 
 /// `web` reads its own ConfigMap, `api` a Secret of `db`, and `chart` has a boolean that a label sets to `false`.
+/// `web` also has a file that nothing reads.
 fn write_repository(fleet: &Fleet) -> Result<()> {
     fleet.repo.write("fleet.drover.yaml", FLEET)?;
     write_bundle(fleet, "web", "")?;
     fleet.repo.write("web/settings.yaml", &config_map("settings", "one"))?;
     fleet.repo.write("web/web.yaml", &deployment("web", "envFrom: [{configMapRef: {name: settings}}]"))?;
+    fleet.repo.write("web/old.yaml.bak", &config_map("old", "one"))?;
     write_bundle(fleet, "db", "")?;
     fleet
         .repo
@@ -93,11 +95,15 @@ fn corrected_renderings_of_444127f0_wait_for_an_approval_or_a_commit() -> Result
     fleet.use_programs(&fleet::programs_dir()?);
     let mut lint = fleet.command("drover");
     lint.arg("lint").arg(fleet.repo.dir()).env("PATH", tools::path_with(&[Program::Helm])?);
-    let notes = fleet::run(lint)?;
-    ensure!(notes.contains("in: api, web;") && notes.contains("anonymous"), "lint does not show the changes: {notes}");
+    let notes = String::from_utf8(lint.output()?.stdout)?;
+    let expected = ["web/old.yaml.bak: defect", "after an upgrade from 0.5.0", "anonymous gets a boolean"];
+    ensure!(expected.iter().all(|text| notes.contains(text)), "lint does not show the changes: {notes}");
 
     fleet.kill_hub();
     fleet.start_hub()?;
+    fleet.wait("the defect", |status| status["sources"][0]["defects"].to_string().contains("old.yaml.bak"))?;
+    fleet.repo.write("drover.unread", "web/old.yaml.bak\n")?;
+    fleet.repo.commit("correct the defect")?;
     CORRECTED.iter().try_for_each(|bundle| awaits_approval(&fleet, bundle))?;
     for cluster in CLUSTERS {
         fleet.kill_spoke(cluster);

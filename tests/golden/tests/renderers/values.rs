@@ -23,6 +23,11 @@ pub(crate) fn false_is_false() -> Result<()> {
     sample.chart("app", "1.0.0", "", SWITCH)?;
     sample.write("app/own.yaml", "debug: ${debug}")?;
     sample.check(&["note own.yaml:1: debug gets a boolean, although the chart has no default", &has("app", "off")])?;
+    for text in ["'no'", "'False'", "'off'", "0"] {
+        sample.bundle("app", &spec(&format!("debug: {text}")))?;
+        sample.check(&["defect own.yaml:1: debug gets text other than true or false"])?;
+    }
+    sample.bundle("app", &spec("debug: false"))?;
     sample.write("app/values.yaml", "debug: text")?;
     sample.check(&[&has("app", "on")])?;
     sample.write("app/values.yaml", "debug: true")?;
@@ -62,9 +67,9 @@ pub(crate) fn false_from_any_source_is_false() -> Result<()> {
 
 pub(crate) fn text_stays_where_a_chart_needs_it() -> Result<()> {
     let sample = Sample::new(&spec("flag: false, label: 'false', mode: auto, zero: '0', id: '123456789012'"))?;
-    let compared = r#"{{ eq .Values.word "false" }} {{ if .Values.size }}some{{ end }} {{ .Values.id }}"#;
+    let compared = r#"{{ eq .Values.word "false" }} {{ if .Values.size }}some{{ end }} {{ .Values.id }}{{ if .Values.other.b }}!{{ end }}"#;
     sample.chart("app", "1.0.0", "", &format!("{compared} {{{{ toJson .Values.rest }}}}"))?;
-    sample.write("app/values.yaml", "{size: 1, id: 1}")?;
+    sample.write("app/values.yaml", "{size: 1, id: 1, other: {b: false}}")?;
     let schema = r#"{"properties": {"rest": {"properties": {"mode": {"type": ["boolean", "string"]}}}}}"#;
     sample.write("app/values.schema.json", schema)?;
     let rest = "{a: '${flag}', b: '${label}', env: [{value: '${flag}'}], mode: '${mode}', podLabels: {a: '${flag}'}}";

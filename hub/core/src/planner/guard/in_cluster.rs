@@ -13,7 +13,8 @@ use proto_model::{Identity, Permit, crd};
 use super::{Facts, identities};
 use crate::state::{Bundle, ClusterId, Fleet, skipped_pairs};
 
-/// A commit that may have marked objects to be kept. The hub has not rendered it, because it came with a newer head.
+/// A commit with a marker that may keep objects. The hub has not rendered the marker, because it came together with its
+/// removal, or while the bundle was held.
 #[derive(Clone, Debug)]
 pub struct UnrenderedKeep {
     pub head: String,

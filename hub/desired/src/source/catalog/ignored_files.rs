@@ -58,7 +58,8 @@ impl Hold {
 }
 
 pub(super) fn message(path: &str) -> String {
-    let opt_in = if is_declaration(path) { ", add a drover.yml at the source's root" } else { "" };
+    let opt_in =
+        if is_declaration(path) { ", allow the extension .yml with a drover.yml at the source's root" } else { "" };
     format!(
         "has declarations but is ignored; rename it to drover.yaml or NAME.drover.yaml{opt_in}, or add the line `{}` to \
          {UNREAD_FILE} at the source's root",

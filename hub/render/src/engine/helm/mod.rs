@@ -317,6 +317,11 @@ fn render_error(failure: &Failure, chart: &Chart, work_dir: &WorkDir, file: &str
     let own = own.into_iter().find(|(_, message)| text.contains(message)).map(|(name, _)| name);
     match own.filter(|name| chart.files.contains_key(*name)) {
         Some(name) => vec![chart.defect(name, diagnostics::yaml_line(text), message)].into(),
+        None if text.contains("chart requires kubeVersion") => {
+            let remedy =
+                "a chart sees only the minor version, so set render.kubeVersion if the clusters are new enough";
+            vec![chart.defect("Chart.yaml", 0, format!("{message}; {remedy}"))].into()
+        }
         None => vec![chart.defect("Chart.yaml", 0, message)].into(),
     }
 }

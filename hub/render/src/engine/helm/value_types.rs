@@ -55,17 +55,42 @@ impl<'a> ValueTypes<'a> {
     pub(super) fn takes_boolean(&self, path: &[String], is_boolean: bool) -> bool {
         let mut keys = path.iter().rev().filter(|step| step.parse::<usize>().is_err());
         let (Some(key), parent) = (keys.next(), keys.next()) else { return is_boolean };
-        let texts = Vec::from_iter(self.chart.templates().map(|(_, bytes)| String::from_utf8_lossy(bytes)));
-        let actions = texts.iter().flat_map(|text| text.split("{{").skip(1)).filter_map(|rest| rest.split("}}").next());
-        let reading = Vec::from_iter(actions.clone().filter(|action| names(action, key)));
-        let compares_text = |action: &&str| action.contains("\"true\"") || action.contains("\"false\"");
+        let reading = self.actions_that_read(path, key);
+        let compares_text = |action: &String| action.contains("\"true\"") || action.contains("\"false\"");
         // Nearly every chart reads the `value` of some environment variable.
         if key != "value" && !reading.is_empty() {
             return !reading.iter().all(compares_text);
         }
         let collection = if path.last() == Some(key) { parent.unwrap_or(key) } else { key };
-        let is_iterated = || actions.clone().any(|action| action.contains("range ") && names(action, collection));
+        let is_iterated = || self.actions().iter().any(|action| action.contains("range ") && names(action, collection));
         !holds_only_text(collection) && (is_boolean || is_iterated())
+    }
+
+    /// Whether the templates only test a value, so that any text turns something on.
+    pub(super) fn is_switch(&self, path: &[String]) -> bool {
+        let is_test = |action: &String| {
+            let mut words = action.split(|next: char| next.is_whitespace() || "()-".contains(next));
+            words.clone().any(|word| word == "if")
+                && words.all(|word| ["", "if", "else", "not", "and", "or"].contains(&word) || word.contains('.'))
+        };
+        let reading = path.last().map(|key| self.actions_that_read(path, key)).unwrap_or_default();
+        !reading.is_empty() && reading.iter().all(is_test)
+    }
+
+    fn actions(&self) -> Vec<String> {
+        let texts = Vec::from_iter(self.chart.templates().map(|(_, bytes)| String::from_utf8_lossy(bytes)));
+        let starts = texts.iter().flat_map(|text| text.split("{{").skip(1));
+        starts.filter_map(|rest| rest.split("}}").next()).map(str::to_owned).collect()
+    }
+
+    /// Those that name `key`, except at the end of a full path to another value.
+    fn actions_that_read(&self, path: &[String], key: &str) -> Vec<String> {
+        let own = Vec::from_iter(self.readers("", path).into_iter().map(|(_, path)| path.join(".")));
+        let is_other =
+            |word: &str| word.split_once(".Values.").is_some_and(|(_, full)| own.iter().all(|own| own != full));
+        let reads =
+            |action: &String| action.split([' ', '\n', '(', ')', '|']).any(|word| names(word, key) && !is_other(word));
+        self.actions().into_iter().filter(reads).collect()
     }
 
     /// Whether a value is a `condition` or a tag of a chart's dependency. Helm ignores text there.

@@ -16,6 +16,9 @@ use crate::error::at_file;
 /// From here on, a template prints a number with an exponent.
 const PLAIN_NUMBER_LIMIT: u32 = 1_000_000;
 
+/// A template takes each of them as true.
+const FALSE_WORDS: [&str; 5] = ["false", "no", "off", "disabled", "0"];
+
 /// In the order of their precedence, lowest first.
 pub(super) fn prepare(
     input: &RenderInput,
@@ -120,7 +123,10 @@ impl Binder<'_> {
         // A late value stays text like its placeholder, unless a template could take it as false.
         let number =
             number.filter(|number| number.unsigned_abs() < PLAIN_NUMBER_LIMIT && (late.is_none() || *number == 0));
-        let (outcome, form) = match (self.types.at(path), text.parse::<bool>(), number) {
+        let means_off = FALSE_WORDS.iter().any(|word| text.eq_ignore_ascii_case(word)) && text != "false";
+        let expected =
+            self.types.at(path).or_else(|| (means_off && self.types.is_switch(path)).then_some(ValueType::Boolean));
+        let (outcome, form) = match (expected, text.parse::<bool>(), number) {
             (Some(ValueType::Boolean | ValueType::BooleanOrText), Ok(flag), _) => {
                 *bound = flag.into();
                 if is_boolean || late.is_some() {
@@ -161,7 +167,10 @@ impl Binder<'_> {
             }
             _ => return Ok(()),
         };
-        let note = name.map(|name| locate(path, format!("{place} {outcome}; write ${{{name}|{form}}}")).as_note());
+        let change =
+            if bound.is_string() { "" } else { " to say so. Up to 0.5.0 it got text, so the output can differ" };
+        let note =
+            name.map(|name| locate(path, format!("{place} {outcome}; write ${{{name}|{form}}}{change}")).as_note());
         self.notes.extend(note);
         Ok(())
     }

@@ -31,6 +31,11 @@ impl Preparer {
         let pushed = hub_git::pushed(&self.mirror, base.as_deref(), head, limits::PUSH_COMMITS_MAX).await;
         let pushed = pushed.unwrap_or_default();
         let keeping = hub_git::with_short_lived_words(&self.mirror, &pushed.commits, head, &KEEP_WORDS).await;
+        // A held bundle has no release with the markers that it got while it was held.
+        let stored = accepted.and_then(|accepted| self.service.bodies.defects(&accepted.defects));
+        let held: BTreeSet<String> = stored.iter().flat_map(|stored| stored.held_bundles()).cloned().collect();
+        let searched = if held.is_empty() { &[][..] } else { &pushed.commits[..] };
+        let unmarking = hub_git::with_removed_words(&self.mirror, searched, &KEEP_WORDS).await;
         let current = (head.to_owned(), inputs);
         let mut known: KnownInputs = self.inputs.replace(current.clone()).into_iter().chain([current]).collect();
         let deadline = Instant::now() + Duration::from_secs(limits::PUSH_COMPARE_SECS_MAX);
@@ -45,9 +50,13 @@ impl Preparer {
                 each.reduce(|all, next| &all & &next)
             };
             let bundles = spawn_blocking(compare).await.ok().flatten();
+            let is_among =
+                |ids: &Result<BTreeSet<String>, _>| ids.as_ref().ok().is_none_or(|ids| ids.contains(&commit.id));
+            let touches_held = bundles.as_ref().is_none_or(|bundles| !bundles.is_disjoint(&held));
+            let may_keep_objects = commit.id != head && is_among(&keeping) || touches_held && is_among(&unmarking);
             notes.push(CommitNote {
                 is_intermediate: commit.id != head,
-                may_keep_objects: commit.id != head && keeping.as_ref().ok().is_none_or(|ids| ids.contains(&commit.id)),
+                may_keep_objects,
                 is_contiguous: bundles.is_some(),
                 bundles: bundles.unwrap_or_default(),
                 ..CommitNote::new(&commit.id, commit.info)

@@ -45,6 +45,27 @@ fn removal_that_is_pushed_together_with_its_annotation_is_held() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
+fn removal_of_an_object_that_was_annotated_during_a_defect_is_held() -> Result<()> {
+    let shop = with_two_more_objects()?;
+    for (defect, text) in [("web/stray.yaml.bak", &*config_map("stray", "1")), ("web/broken.yaml", "kind: [")] {
+        shop.write(defect, text)?;
+        shop.push()?;
+    }
+    commit_annotation(&shop)?;
+    shop.write("README.md", "This commit touches no bundle.\n")?;
+    shop.push()?;
+    for file in ["web/keys.yaml", "web/broken.yaml", "web/stray.yaml.bak"] {
+        shop.fleet.repo.git(&["rm", file])?;
+        shop.push()?;
+    }
+    shop.await_output("explain dev web", "may have been marked drover.dev/prune: keep")?;
+    shop.come_to_rest()?;
+    ensure!(shop.value("dev", "keys")? == "1" && shop.value("s1", "keys")? == "1", "the object was deleted");
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
 fn annotation_that_stays_holds_no_other_deletion_of_its_push() -> Result<()> {
     let mut shop = with_two_more_objects()?;
     shop.fleet.kill_hub();

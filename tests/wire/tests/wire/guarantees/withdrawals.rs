@@ -44,6 +44,19 @@ fn reverted_commit_is_approved_only_as_a_hotfix() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
+fn commit_is_not_approved_while_a_defect_may_hide_its_revert() -> Result<()> {
+    let shop = Shop::pipeline(MANUAL)?;
+    shop.release("2")?;
+    shop.await_approval("web-prod")?;
+    shop.write("web/more.yam", &config_map("more", "1"))?;
+    shop.release("1")?;
+    let answer = shop.output("rollout approve web-prod")?;
+    ensure!(answer.contains("cannot tell whether Git has since reverted"), "{answer}");
+    shop.keeps(&STORES, "1")
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
 fn commit_that_was_reverted_among_other_changes_is_not_started_by_an_approval() -> Result<()> {
     let shop = Shop::pipeline(MANUAL)?;
     shop.write("web/more.yaml", &config_map("more", "1"))?;
