@@ -53,7 +53,7 @@ pub(super) struct GoalInputs {
     pub(super) clusters: Vec<ClusterFacts>,
     /// The bundles that were held, so that their goals still lack an edit.
     pub(super) held_edits: BTreeSet<String>,
-    inherited: Inherited,
+    pub(super) inherited: Inherited,
     pub(super) level: u32,
     /// Whether a bundle is held until it is rendered.
     pub(super) awaits_rendering: bool,
@@ -79,6 +79,7 @@ pub(super) fn plan(
     bodies: &BodyCache,
     guard: &Guard,
     last: Option<&GoalInputs>,
+    inherited: Option<Inherited>,
 ) -> Result<Planned, String> {
     if let Some(command) = publish::declare_catalog(fleet, &head.source, &head.catalog) {
         return Ok(Planned::Declaration(Box::new(command)));
@@ -88,8 +89,8 @@ pub(super) fn plan(
     let is_below_limit = bundle_count(fleet, &head.catalog) <= limits::BUNDLES_PER_CLUSTER_MAX;
     let mut computed = GoalInputs::new(fleet, head, all);
     let edited = Edited::of(fleet, bodies, &computed, last);
-    let mut inherited = match last {
-        Some(last) => last.inherited.after(new_commits(fleet, &computed).unwrap_or_default()),
+    let mut inherited = match inherited {
+        Some(inherited) => inherited.after(new_commits(fleet, &computed).unwrap_or_default()),
         None => Inherited::at_start(fleet, &computed.head.source, &edited),
     };
     let mut gated = BTreeSet::new();

@@ -22,6 +22,7 @@ use tracing::{debug, debug_span, error, info};
 use super::CommandError;
 use super::cluster_changes::ClusterChanges;
 use super::goals::{GoalInputs, Planned, RENDERINGS_PER_COMMAND, plan};
+use super::inherited::Inherited;
 use super::publish_queue::PublishQueue;
 use crate::metrics::Metrics;
 use crate::replicas::Replicas;
@@ -111,6 +112,8 @@ pub(super) struct Publisher {
     pending: Option<(String, Arc<GoalInputs>)>,
     /// The inputs of the goals now in Fleet, by source.
     last: BTreeMap<String, Arc<GoalInputs>>,
+    /// By source. Unlike `last`, it outlives a move of the source and a failed publish.
+    inherited: BTreeMap<String, Inherited>,
     /// Requests additional renderings from the source pollers.
     missing: watch::Sender<MissingRenderings>,
 }
@@ -143,6 +146,7 @@ impl Publisher {
             in_flight: None,
             pending: None,
             last: BTreeMap::new(),
+            inherited: BTreeMap::new(),
             missing,
         }
     }
@@ -303,10 +307,12 @@ impl Publisher {
         self.awaiting_level.remove(&source);
         let (bodies, guard, state) = (Arc::clone(&self.bodies), self.guard.clone(), state.clone());
         let (all, last, replicas) = (self.catalogs(), self.last.get(&source).cloned(), self.replicas.clone());
+        let inherited = self.inherited.get(&source).cloned();
         let mut task = JoinSet::new();
         task.spawn(async move {
             let own = Arc::clone(&bodies);
-            let planned = spawn_blocking(move || plan(state.fleet(), head, all, &own, &guard, last.as_deref())).await;
+            let planned =
+                spawn_blocking(move || plan(state.fleet(), head, all, &own, &guard, last.as_deref(), inherited)).await;
             // Otherwise the first of its entries would wait for this, and all others for that one.
             replicas.replicate_new(&bodies).await;
             planned
@@ -395,6 +401,7 @@ impl Publisher {
     /// Records that the goals in flight are now in Fleet.
     fn took_effect(&mut self, source: &str) {
         if let Some((_, computed)) = self.pending.take_if(|(pending, _)| pending == source) {
+            self.inherited.insert(source.to_owned(), computed.inherited.clone());
             self.last.insert(source.to_owned(), computed);
         }
     }
