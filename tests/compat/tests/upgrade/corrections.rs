@@ -42,7 +42,7 @@ fn deployment(name: &str, container_fields: &str) -> String {
 /// `web` reads its own ConfigMap, `api` a Secret of `db`, and `chart` has a boolean that a label sets to `false`.
 /// `web` also has a file that nothing reads.
 fn write_repository(fleet: &Fleet) -> Result<()> {
-    fleet.repo.write("fleet.drover.yaml", FLEET)?;
+    fleet.repo.write("rollout.drover.yaml", FLEET)?;
     write_bundle(fleet, "web", "")?;
     fleet.repo.write("web/settings.yaml", &config_map("settings", "one"))?;
     fleet.repo.write("web/web.yaml", &deployment("web", "envFrom: [{configMapRef: {name: settings}}]"))?;
