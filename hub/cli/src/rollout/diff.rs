@@ -160,7 +160,11 @@ impl Lines {
         if preview.commits_incomplete {
             self.line(2, Tone::Busy, "This list is incomplete: the hub lacks part of the history. See `git log`.");
         } else if preview.commits.is_empty() {
-            self.line(2, Tone::Plain, "None in the bundle's source. The cause can be a new cluster or another source.");
+            self.line(
+                2,
+                Tone::Plain,
+                "None in the bundle's source. The cause can be a new cluster, another source or a new rendering.",
+            );
         }
     }
 

@@ -63,7 +63,7 @@ fn commits(range: &CommitRange, target: Option<&Commit>) -> Markup {
             @if range.incomplete {
                 p.object { "This list is incomplete: the hub lacks part of the history. See " code { "git log" } "." }
             } @else if range.commits.is_empty() {
-                p.object.muted { "None in the bundle's source. The cause can be a new cluster or another source." }
+                p.object.muted { "None in the bundle's source. The cause can be a new cluster, another source or a new rendering." }
             }
         }
     }
