@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use proto_model::time::utc;
 use serde::{Deserialize, Serialize};
 
 /// A source could not be fetched.
@@ -57,6 +58,13 @@ pub enum FetchError {
     /// A network or server error.
     #[error("{url} cannot be reached: {reason}")]
     Unreachable { url: String, reason: String },
+    /// The server has asked for a pause, in its answer for this source or for another.
+    #[error(
+        "{url} is on a server that limits requests, so none is sent before {}; if this recurs, raise `poll` of its \
+         sources and use webhooks",
+        utc(*.until_unix_millis)
+    )]
+    Throttled { url: String, until_unix_millis: u64 },
     /// The fetch timed out. The child was killed and the mirror is unchanged.
     #[error("fetching {url} timed out after {secs} s; it will be retried")]
     #[serde(rename = "Deadline")]

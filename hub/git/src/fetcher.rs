@@ -169,6 +169,7 @@ impl Fetcher {
         permission: Permission,
         update: Option<serde_json::Value>,
     ) -> Result<T, FetchError> {
+        self.rate_limits.check_git(&source.url)?;
         let Some((app, repository)) = github_app(source, location).await? else {
             return self.run_child(source, location, None, update).await;
         };
@@ -200,6 +201,8 @@ impl Fetcher {
             match Box::pin(self.run_within(memory, &request, location)).await {
                 Ok(Some(response)) => return Ok(response),
                 Ok(None) => {}
+                // gix drops the headers of an error. If the server wants a longer pause, the next probe learns it.
+                Err(FetchError::Throttled { .. }) => return Err(self.rate_limits.pause_git(&source.url, None)),
                 Err(error) => {
                     suspect_mirror(&request, &error).await;
                     return Err(error);

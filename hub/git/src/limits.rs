@@ -59,6 +59,10 @@ pub const POLL_REMOTE_SECS: u64 = 60;
 pub const POLL_LOCAL_SECS: u64 = 1;
 /// Maximum backoff for a failing source.
 pub const POLL_BACKOFF_SECS_MAX: u64 = 600;
+/// The pause after a rate limit that names no time, as GitHub asks.
+pub const RETRY_AFTER_SECS_DEFAULT: u64 = 60;
+/// The longest `Retry-After` that is honoured.
+pub const RETRY_AFTER_SECS_MAX: u64 = 3_600;
 
 /// Minimum interval between two webhook-triggered fetches of a source.
 pub const WEBHOOK_FETCH_MILLIS_MIN: u64 = 1_000;

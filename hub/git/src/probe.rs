@@ -1,16 +1,18 @@
 //! Asks an HTTP server whether a ref has moved, with one request and no child process.
 //!
 //! The request is `ls-refs` of Git's protocol v2. Its answer is only compared with the mirror's head, so a server can do
-//! no more with it than withhold a commit. Every other outcome is left to a fetch, which names the cause.
+//! no more with it than withhold a commit. A rate limit pauses all requests to that server. Every other outcome is left to
+//! a fetch, which names the cause.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use gix::ObjectId;
 use hub_credentials::Credentials;
-use hub_http::{Proxy, read_body, secret_header};
+use hub_desired::http_response::Response;
+use hub_http::{Proxy, rate_limit_secs, read_body, secret_header};
 use parking_lot::Mutex;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use reqwest::{Client, RequestBuilder, Url};
@@ -32,10 +34,17 @@ const FLUSH: &str = "0000";
 pub enum Probed {
     /// The ref points to the accepted commit, which is the mirror's head. No signature was verified.
     Unchanged(Fetched),
-    /// The ref has moved, the mirror is not up to date, or the source does not use HTTP.
+    /// The ref has moved, the mirror is not up to date, the server is down, or the source does not use HTTP.
     NeedsFetch,
-    /// The request failed or was not understood, as by a server without protocol v2.
+    /// The request was refused or not understood, as by a server without protocol v2.
     Unanswered,
+}
+
+enum Answer {
+    Listing(Vec<u8>),
+    Throttled { retry_after_secs: Option<u64> },
+    Down,
+    Unusable,
 }
 
 /// Whether the scheme is `https`, and [`Credentials::tls_fingerprint`].
@@ -65,7 +74,7 @@ impl Clients {
 }
 
 impl Fetcher {
-    /// Fails only if the server does not answer in time, which a fetch would have to wait for again.
+    /// Fails only where a fetch would do harm: if the server limits requests, or does not answer in time.
     pub async fn probe(&self, source: &Source) -> Result<Probed, FetchError> {
         let location = Location::parse(&source.url)?;
         let Location::Http { url, .. } = &location else { return Ok(Probed::NeedsFetch) };
@@ -73,19 +82,22 @@ impl Fetcher {
             Reference::Commit(id) => return Ok(compare(source, id).await),
             Reference::Names(names) => names,
         };
+        self.rate_limits().check_git(url)?;
         let Some((key, request)) = self.upload_pack(source, &location).await else { return Ok(Probed::Unanswered) };
         match send(request.body(ls_refs(&names))).await {
-            Ok(body) => match body.and_then(|body| first_listed(&body, &names)) {
+            Ok(Answer::Listing(body)) => match first_listed(&body, &names) {
                 Some(id) => Ok(compare(source, id).await),
                 None => Ok(Probed::Unanswered),
             },
+            Ok(Answer::Throttled { retry_after_secs }) => Err(self.rate_limits().pause_git(url, retry_after_secs)),
+            Ok(Answer::Unusable) => Ok(Probed::Unanswered),
             Err(error) if error.is_timeout() => {
                 // Its connection may be dead.
                 self.probe_clients().0.lock().remove(&key);
                 let reason = format!("no answer within {} s", self.probe_timeout().as_secs());
                 Err(FetchError::Unreachable { url: url.clone(), reason })
             }
-            Err(_) => Ok(Probed::Unanswered),
+            Ok(Answer::Down) | Err(_) => Ok(Probed::NeedsFetch),
         }
     }
 
@@ -119,10 +131,18 @@ impl Fetcher {
     }
 }
 
-/// The body of a successful response, if it is within the limit.
-async fn send(request: RequestBuilder) -> reqwest::Result<Option<Vec<u8>>> {
+async fn send(request: RequestBuilder) -> reqwest::Result<Answer> {
     let mut response = request.send().await?;
-    if response.status().is_success() { read_body(&mut response, limits::PROBE_BYTES_MAX).await } else { Ok(None) }
+    let status = response.status().as_u16();
+    let retry_after_secs = rate_limit_secs(response.headers(), SystemTime::now());
+    let is_limited = Response { status, retry_after_secs, body: String::new() }.is_rate_limited();
+    Ok(match status {
+        200..=299 => read_body(&mut response, limits::PROBE_BYTES_MAX).await?.map_or(Answer::Unusable, Answer::Listing),
+        _ if is_limited => Answer::Throttled { retry_after_secs },
+        503 if retry_after_secs.is_some() => Answer::Throttled { retry_after_secs },
+        502..=504 => Answer::Down,
+        _ => Answer::Unusable,
+    })
 }
 
 fn ls_refs(names: &[String]) -> String {

@@ -1,32 +1,75 @@
-//! Remembers between image updates how long an API has asked its client to wait.
+//! Remembers how long a Git server or its API has asked the hub to wait.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
+use reqwest::Url;
 
-/// GitHub asks for a minute if it names no time.
-const PAUSE_SECS_DEFAULT: u64 = 60;
-const PAUSE_SECS_MAX: u64 = 3_600;
+use crate::error::FetchError;
+use crate::limits;
 
-/// A server's origin, and the credentials whose requests it counts.
-pub(crate) type Account = (String, PathBuf);
+/// The requests that a rate limit stops.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Account {
+    /// All Git requests to an origin. Its answer does not say whether it counts by login or by address.
+    Git { origin: String },
+    /// The requests to an origin's API with one folder of credentials.
+    Api { origin: String, credentials: PathBuf },
+}
+
+impl Account {
+    fn git(url: &str) -> Option<Self> {
+        let origin = Url::parse(url).ok()?.origin();
+        origin.is_tuple().then(|| Self::Git { origin: origin.ascii_serialization() })
+    }
+
+    pub(crate) fn origin(&self) -> &str {
+        let (Self::Git { origin } | Self::Api { origin, .. }) = self;
+        origin
+    }
+}
 
 /// When each rate limit ends. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RateLimits(Arc<Mutex<BTreeMap<Account, Instant>>>);
 
 impl RateLimits {
-    pub(crate) fn pause(&self, account: &Account, asked_secs: Option<u64>) {
-        let pause = Duration::from_secs(asked_secs.unwrap_or(PAUSE_SECS_DEFAULT).min(PAUSE_SECS_MAX));
-        self.0.lock().insert(account.clone(), Instant::now() + pause);
+    /// Returns the time until the pause ends. The answer to a concurrent request cannot shorten it.
+    pub(crate) fn pause(&self, account: &Account, asked_secs: Option<u64>) -> Duration {
+        let secs = asked_secs.unwrap_or(limits::RETRY_AFTER_SECS_DEFAULT).min(limits::RETRY_AFTER_SECS_MAX);
+        let now = Instant::now();
+        let mut ends = self.0.lock();
+        let end = ends.entry(account.clone()).or_insert(now);
+        *end = (now + Duration::from_secs(secs)).max(*end);
+        *end - now
     }
 
-    pub(crate) fn is_paused(&self, account: &Account) -> bool {
+    pub(crate) fn remaining(&self, account: &Account) -> Option<Duration> {
+        let now = Instant::now();
         let mut ends = self.0.lock();
-        ends.retain(|_, end| *end > Instant::now());
-        ends.contains_key(account)
+        ends.retain(|_, end| *end > now);
+        Some(*ends.get(account)? - now)
     }
+
+    /// Stops the Git requests to the server of `url`, and returns the error for the one that it refused.
+    pub(crate) fn pause_git(&self, url: &str, asked_secs: Option<u64>) -> FetchError {
+        throttled(url, Account::git(url).map(|account| self.pause(&account, asked_secs)).unwrap_or_default())
+    }
+
+    /// Fails while the server of `url` must get no Git request.
+    pub(crate) fn check_git(&self, url: &str) -> Result<(), FetchError> {
+        match Account::git(url).and_then(|account| self.remaining(&account)) {
+            Some(remaining) => Err(throttled(url, remaining)),
+            None => Ok(()),
+        }
+    }
+}
+
+pub(crate) fn throttled(url: &str, remaining: Duration) -> FetchError {
+    let until = (SystemTime::now() + remaining).duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let until_unix_millis = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
+    FetchError::Throttled { url: url.to_owned(), until_unix_millis }
 }

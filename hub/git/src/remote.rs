@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use gix::ObjectId;
 use gix::credentials::helper::{Action, NextAction};
@@ -22,10 +23,10 @@ use reqwest::header::{AUTHORIZATION, LOCATION};
 use reqwest::redirect::Policy;
 
 use crate::error::{FetchError, causes, explain};
-use crate::limits;
 use crate::source::{Location, Reference};
 use crate::ssh::Ssh;
 use crate::transport::FilteredTransport;
+use crate::{limits, rate_limit};
 
 /// Number of existing branches listed when a ref is missing.
 const HINTS_MAX: usize = 5;
@@ -274,6 +275,10 @@ impl<'a> Remote<'a> {
         let all = causes(error).join(": ");
         if contains_any(&all, &["hash sized 64", "extensions.objectFormat"]) {
             return FetchError::Unsupported { url, reason: crate::error::SHA256_UNSUPPORTED.into() };
+        }
+        if contains_any(&all, &["status 429"]) {
+            // The parent sets the pause.
+            return rate_limit::throttled(&url, Duration::ZERO);
         }
         if error.is_unauthenticated()
             || error.is_permission_denied()

@@ -105,6 +105,13 @@ impl Schedule {
         self.next_millis = now_millis.saturating_add(jittered(wait, random));
         self.failure = Some(Failure { reason: reason.to_owned(), since_millis, count });
     }
+
+    /// Records a poll that a rate limit has stopped. The next one follows the server's pause, without a backoff.
+    pub fn throttled(&mut self, now_millis: u64, pause_millis: u64, random: f64) {
+        self.last_poll_millis = Some(now_millis);
+        let wait = pause_millis.saturating_add(jittered(REMOTE_BACKOFF_MILLIS_MIN, random));
+        self.next_millis = now_millis.saturating_add(wait);
+    }
 }
 
 fn jittered(millis: u64, random: f64) -> u64 {
@@ -186,6 +193,15 @@ mod tests {
         assert_eq!(schedule.failure(), None);
         schedule.failed(now, "again", 0.5);
         assert_eq!(schedule.next_millis() - now, 5_000);
+    }
+
+    #[test]
+    fn a_throttled_source_is_polled_soon_after_the_pause() {
+        let mut schedule = Schedule::new(Locality::Remote);
+        for (pause, wait) in [(3_600_000, 3_605_000), (40_000, 45_000), (0, 5_000)] {
+            schedule.throttled(1_000, pause, 0.5);
+            assert_eq!(schedule.next_millis(), 1_000 + wait);
+        }
     }
 
     #[test]

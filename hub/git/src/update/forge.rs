@@ -47,7 +47,7 @@ impl Api {
             server(location).ok_or("a local repository has no pull requests: remove `git.pullRequest`")?;
         let no_token = "a pull request needs a token, also with SSH: add the file `token` to the credentials";
         let folder = source.credentials.clone().ok_or(no_token)?;
-        let account = (origin.clone(), folder.clone());
+        let account = Account::Api { origin: origin.clone(), credentials: folder.clone() };
         let app = fetcher::github_app(source, location).await.map_err(|error| error.to_string())?;
         let forge = write.forge.or(Forge::of_host(&host(&source.url))).or(app.as_ref().map(|_| Forge::GitHub));
         let forge = forge.ok_or("the kind of Git server is unknown: set `git.forge` to github, gitlab or gitea")?;
@@ -107,9 +107,13 @@ impl Api {
     }
 
     async fn send(&self, Request { method, url, body }: Request) -> Result<Json, String> {
-        let limited =
-            || format!("the token has reached the rate limit of {}; it will be retried when that ends", self.account.0);
-        if self.rate_limits.is_paused(&self.account) {
+        let limited = || {
+            format!(
+                "the token has reached the rate limit of {}; it will be retried when that ends",
+                self.account.origin()
+            )
+        };
+        if self.rate_limits.remaining(&self.account).is_some() {
             return Err(limited());
         }
         let place = format!("{method} {}", url.split('?').next().unwrap_or_default());

@@ -57,6 +57,10 @@ pub(super) struct Admission {
 impl Admission {
     pub(super) fn record(&mut self, has_fetched: bool) {
         self.has_fetched = Some(has_fetched);
+        // The fault is then not the probe's, and only a probe can read a `Retry-After`.
+        if !has_fetched {
+            self.probes_paused_until = None;
+        }
     }
 
     pub(super) async fn request(&self, queues: &FetchQueues, spec: &SourceConfig) -> Admitted {
@@ -108,6 +112,15 @@ async fn slot(limiter: &FetchLimiter, spec: &SourceConfig) -> Admitted {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn probes_stay_paused_only_while_fetches_succeed() {
+        let mut admission = Admission { probes_paused_until: Some(Instant::now()), ..Admission::default() };
+        admission.record(true);
+        assert!(admission.probes_paused_until.is_some());
+        admission.record(false);
+        assert_eq!(admission.probes_paused_until, None);
+    }
 
     #[test]
     fn polls_that_are_due_together_are_spread_and_a_lone_one_does_not_wait() {

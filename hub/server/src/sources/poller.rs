@@ -110,6 +110,9 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
             _ = stop.wait_for(|stop| *stop) => return,
             result = Box::pin(poller.poll_and_report(&trigger)) => match result {
                 Ok(()) => schedule.succeeded(millis(), jitter),
+                Err(SourceError::Fetch(FetchError::Throttled { until_unix_millis, .. })) => {
+                    schedule.throttled(millis(), until_unix_millis.saturating_sub(unix_millis()), jitter);
+                }
                 Err(reason) => schedule.failed(millis(), &reason.to_string(), jitter),
             },
         }
