@@ -1,11 +1,10 @@
 //! `drover hub backup` and `restore`: disaster recovery for the hub.
 
+mod file;
 mod folder;
 
-use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -104,11 +103,10 @@ pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
 async fn save(client: &mut Client, reason: &str, encryptor: Option<Encryptor>, target: &Path) -> Result<usize> {
     let partial = partial_path(target);
     let failure = || format!("cannot write {}", target.display());
-    let file = create_private(&partial).with_context(failure)?;
+    let out = file::create_private(&partial).with_context(failure)?;
     let saved = async {
-        let bytes = write(client.backup(reason).await?, encryptor, &file).await?;
-        let renamed = file.sync_all().and_then(|()| std::fs::rename(&partial, target));
-        renamed.and_then(|()| proto_os::file::sync_parent(target)).with_context(failure)?;
+        let bytes = write(client.backup(reason).await?, encryptor, &out).await?;
+        file::finish(out, &partial, target).with_context(failure)?;
         anyhow::Ok(bytes)
     };
     let saved = saved.await;
@@ -164,10 +162,6 @@ fn partial_path(file: &Path) -> PathBuf {
     let mut name = file.file_name().unwrap_or_default().to_owned();
     name.push(folder::PARTIAL);
     file.with_file_name(name)
-}
-
-fn create_private(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(path)
 }
 
 /// Creates a hub from a backup by running `drover-hub restore`. An existing context file is never changed.

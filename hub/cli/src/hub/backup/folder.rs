@@ -25,16 +25,19 @@ fn is_backup(name: &str) -> bool {
 
 /// Deletes the oldest backups beyond `keep`, and the remains of interrupted ones. `written` stays whatever the clock says.
 pub(super) fn prune(folder: &Path, written: &Path, keep: NonZeroUsize) -> io::Result<()> {
-    let mut others = Vec::new();
+    let (mut others, mut partials) = (Vec::new(), Vec::new());
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if is_backup(name) && path != written {
             others.push(path);
         } else if name.strip_suffix(PARTIAL).is_some_and(is_backup) && path.as_path() < written {
-            fs::remove_file(path)?;
+            partials.push(path);
         }
     }
+    // Where the volume cannot rename, a backup beside its partial file is an unfinished copy.
+    let copies = others.extract_if(.., |path| partials.contains(&super::partial_path(path)));
+    Vec::from_iter(copies).iter().chain(&partials).try_for_each(fs::remove_file)?;
     others.sort();
     others.iter().rev().skip(keep.get() - 1).try_for_each(fs::remove_file)
 }
@@ -63,6 +66,8 @@ mod tests {
         assert_eq!(second, "hub-19700103T000000Z.tar.zst.age");
         let (interrupted, own) = (format!("{first}{PARTIAL}"), "hub-before-upgrade.tar.zst");
         assert_eq!(left_after(&third, 2, &[&first, &second, &interrupted, own]), [&second, &third, own]);
+        let copying = format!("{second}{PARTIAL}");
+        assert_eq!(left_after(&third, 2, &[&first, &second, &copying]), [&*first, &*third]);
         // The clock has gone back.
         assert_eq!(left_after(&first, 2, &[&second, &third]), [&*first, &*third]);
     }
