@@ -56,6 +56,11 @@ pub enum Unfit {
     Root(String),
     #[error("`{0}` may not sign certificates; ask for one with `keyUsage = keyCertSign`")]
     NoCertSign(String),
+    #[error(
+        "the path length of `{ca}` is {allowed}, but this chain needs {needed}; ask a CA nearer to the root for the \
+         intermediate"
+    )]
+    PathLength { ca: String, allowed: u32, needed: u32 },
     #[error("`{ca}` expired on {}; ask for a new one", utc(*.unix_millis))]
     Expired { ca: String, unix_millis: u64 },
     #[error("`{ca}` is not valid before {}; wait until then, or correct the hub's clock", utc(*.unix_millis))]
@@ -98,7 +103,10 @@ impl Authority {
         let own = newest(&links, |certificate| has_key(certificate, &key)).ok_or(Unfit::KeyMismatch)?;
         own.check_may_issue()?;
         let chain = own.chain(&links);
-        chain.iter().try_for_each(|link| link.check_limits(now))?;
+        for (cas_below, link) in (0..).zip(&chain) {
+            link.check_path_length(cas_below)?;
+            link.check_limits(now)?;
+        }
         let authority = Self::load(hub_id, certificate_pem(own.der), &key_pem)?;
         authority.try_out(own, &chain, hosts, now)?;
         Ok(authority)
@@ -159,6 +167,17 @@ impl Link<'_> {
             Ok(None) => Ok(()),
             Ok(Some(usage)) if usage.value.key_cert_sign() => Ok(()),
             _ => Err(Unfit::NoCertSign(self.name())),
+        }
+    }
+
+    /// RFC 5280, section 6.1.4. Like OpenSSL, this applies a root's path length too.
+    fn check_path_length(&self, cas_below: u32) -> Result<(), Unfit> {
+        let constraints = self.certificate.basic_constraints().ok().flatten();
+        match constraints.and_then(|constraints| constraints.value.path_len_constraint) {
+            Some(allowed) if allowed < cas_below => {
+                Err(Unfit::PathLength { ca: self.name(), allowed, needed: cas_below })
+            }
+            _ => Ok(()),
         }
     }
 

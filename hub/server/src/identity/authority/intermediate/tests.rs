@@ -168,6 +168,22 @@ fn an_unfit_intermediate_is_refused_with_its_cause() {
 }
 
 #[test]
+fn an_intermediate_beyond_a_path_length_is_refused() {
+    let below = |root_length: u8, issuing_length: u8| {
+        let root = root(|params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(root_length)));
+        let mut issuing = params("Acme Issuing");
+        issuing.is_ca = IsCa::Ca(BasicConstraints::Constrained(issuing_length));
+        let issuing = CertifiedIssuer::signed_by(issuing, KeyPair::generate().unwrap(), &root).unwrap();
+        let mut intermediate = issue(&issuing, |_| ());
+        intermediate.certificates.push_str(&root.pem());
+        intermediate
+    };
+    adopt(&below(2, 1)).unwrap();
+    assert_eq!(refusal(&below(2, 0)), Unfit::PathLength { ca: "CN=Acme Issuing".into(), allowed: 0, needed: 1 });
+    assert_eq!(refusal(&below(1, 1)), Unfit::PathLength { ca: "CN=Acme Root".into(), allowed: 1, needed: 2 });
+}
+
+#[test]
 fn an_unknown_extension_is_refused_only_if_it_is_critical() {
     let with_extension = |is_critical| {
         let mut extension = rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 32473, 1], vec![5, 0]);
