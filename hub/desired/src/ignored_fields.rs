@@ -1,5 +1,7 @@
 //! Predicts what an update leaves unchanged in an existing object, for plans and previews.
 
+use std::collections::BTreeMap;
+
 use proto_model::{Identity, ObjectPolicy, Settings};
 use serde_json::Value as Json;
 
@@ -36,11 +38,14 @@ fn restore(value: &mut Json, before: &Json, pointer: &[&str]) {
             }
         }
         Json::Array(items) => {
+            // In reverse, so that the first of several items with one name stays.
+            let earlier = before.as_array().into_iter().flatten().rev();
+            let by_name: BTreeMap<&str, &Json> =
+                earlier.filter_map(|item| Some((item["name"].as_str()?, item))).collect();
             for (index, item) in items.iter_mut().enumerate().filter(|(index, _)| matches(&index.to_string())) {
-                let mut earlier = before.as_array().into_iter().flatten();
-                let same = match item.get("name") {
-                    Some(name) => earlier.find(|other| other["name"] == *name),
-                    None => earlier.nth(index),
+                let same = match item["name"].as_str() {
+                    Some(name) => by_name.get(name).copied(),
+                    None => before.get(index),
                 };
                 restore(item, same.unwrap_or(&Json::Null), rest);
             }

@@ -1,6 +1,6 @@
 //! Compares two manifests of one object field by field, for display.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 
@@ -56,13 +56,14 @@ fn walk(path: &str, before: Option<&Json>, after: Option<&Json>, out: &mut Vec<F
                 walk(&format!("{path}/{key}"), old.get(key), new.get(key), out);
             }
         }
-        (Some(Json::Array(old)), Some(Json::Array(new))) if has_unique_names(old) && has_unique_names(new) => {
-            let find = |list: &'_ [Json], name: &str| list.iter().find(|item| name_of(item) == Some(name)).cloned();
-            let names: Vec<&str> = old.iter().chain(new).filter_map(name_of).collect();
-            let mut seen = BTreeSet::new();
+        (Some(Json::Array(old)), Some(Json::Array(new)))
+            if let Some(old_items) = by_name(old)
+                && let Some(new_items) = by_name(new) =>
+        {
+            let added = new.iter().filter_map(name_of).filter(|name| !old_items.contains_key(name));
             let at = out.len();
-            for name in names.into_iter().filter(|name| seen.insert(*name)) {
-                walk(&format!("{path}[{name}]"), find(old, name).as_ref(), find(new, name).as_ref(), out);
+            for name in old.iter().filter_map(name_of).chain(added) {
+                walk(&format!("{path}[{name}]"), old_items.get(name).copied(), new_items.get(name).copied(), out);
             }
             if out.len() == at {
                 // The same items in a different order.
@@ -88,9 +89,10 @@ fn name_of(entry: &Json) -> Option<&str> {
     entry.get("name").and_then(Json::as_str)
 }
 
-fn has_unique_names(list: &[Json]) -> bool {
-    let names: BTreeSet<&str> = list.iter().filter_map(name_of).collect();
-    names.len() == list.len()
+/// `None` unless each item has a name of its own.
+fn by_name(list: &[Json]) -> Option<BTreeMap<&str, &Json>> {
+    let items: BTreeMap<&str, &Json> = list.iter().filter_map(|item| Some((name_of(item)?, item))).collect();
+    (items.len() == list.len()).then_some(items)
 }
 
 fn are_all_maps(list: &[Json]) -> bool {

@@ -108,6 +108,8 @@ enum Measure {
     Everyday,
     /// CPU and memory of `plan` and `lint` with 10,000 stores
     Checkout,
+    /// CPU of `plan` for a list of 20,000 changed entries, against a tenth of them
+    LongList,
     /// Time until a rollback reaches a store during backups, reconnections and a large commit, against an idle hub
     Incident,
     /// The hub's memory and disk after 20,000 commits, against 10,000
@@ -250,6 +252,7 @@ fn measure(args: &Args) -> Result<()> {
         match measure {
             Measure::Everyday => stores::everyday::run(args.stores, args.rounds)?,
             Measure::Checkout => stores::everyday::checkout(args.stores)?,
+            Measure::LongList => stores::everyday::long_list(args.rounds)?,
             Measure::Incident => stores::incident::run(args.stores, args.rounds)?,
             Measure::Retention => stores::retention::run(args.stores)?,
             Measure::Repositories => repositories::run(args.rounds, Duration::from_secs(args.idle_secs))?,

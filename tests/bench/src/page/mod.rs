@@ -19,7 +19,7 @@ const PAGE: &str = "docs/benchmarks.md";
 const README: &str = "README.md";
 
 /// Each benchmark's name, and the flags that the page's figures have.
-const DEFAULT: [&str; 14] = [
+const DEFAULT: [&str; 15] = [
     "delivery --rounds 3",
     "websockets --spokes 3000 --rounds 7",
     "failover --kills 5",
@@ -28,6 +28,7 @@ const DEFAULT: [&str; 14] = [
     "thin-link",
     "everyday --rounds 5",
     "checkout",
+    "long-list --rounds 5",
     "incident --rounds 5",
     "repositories --rounds 9 --idle-secs 60",
     "late-check --rounds 5",

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use proto_wire::control::GetBundles;
 use proto_wire::control::get_request::What;
+use serde_json::json;
 use tests_tools::fleet::{self, Repo};
 use tests_tools::sys;
 use tests_tools::tools::{self, Program};
@@ -59,6 +60,39 @@ pub(crate) fn checkout(size: Size) -> Result<()> {
         Figure::new(format!("CPU and peak memory of `drover {}`", args[0]), result).record();
     }
     Ok(())
+}
+
+/// Compares plans that change every entry of a container's `env`.
+pub(crate) fn long_list(rounds: usize) -> Result<()> {
+    const ENTRIES: usize = 20_000;
+    let (long, short) = (plan_list(ENTRIES, rounds)?, plan_list(ENTRIES / 10, rounds)?);
+    let measurement = format!("CPU of `drover plan` for {ENTRIES} changed entries of a list");
+    Figure::of_times(measurement, &long, &short, "for a tenth").target(12.0).record();
+    Ok(())
+}
+
+fn plan_list(entries: usize, rounds: usize) -> Result<Times> {
+    let (_temp_dir, dir) = folder()?;
+    let repo = Repo::new(dir.join("fleet"))?;
+    let declaration = |kind: &str, spec: &str| {
+        format!("---\napiVersion: drover.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: web}}\nspec: {{{spec}}}\n")
+    };
+    let bundle = declaration("Bundle", "path: web, namespace: shop, targets: [selector: {}]");
+    repo.write("drover.yaml", &(declaration("Cluster", "") + &bundle))?;
+    let write = |value: &str| {
+        let env = Vec::from_iter((0..entries).map(|number| json!({"name": format!("E{number}"), "value": value})));
+        let spec = json!({"template": {"spec": {"containers": [{"name": "web", "image": "web:1", "env": env}]}}});
+        let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec});
+        repo.write("web/web.json", &web.to_string())
+    };
+    write("old")?;
+    repo.commit("first")?;
+    write("new")?;
+    let mut times = Times::default();
+    for _ in 0..rounds {
+        times.push(cost(&fleet::program("drover")?, &["plan", "--against", "HEAD"], repo.dir(), "1 to change")?.0);
+    }
+    Ok(times)
 }
 
 /// The CPU time with that of Helm, and the peak memory. The summary must contain `expected`.
