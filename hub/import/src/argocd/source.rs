@@ -230,12 +230,32 @@ fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Ch
         context.report(advice.map(|advice| parameter.finding(Level::Untranslated, advice).because(Cause::Values)));
         if value.contains("$ARGOCD_") || value.contains("${ARGOCD_") {
             unit.block(&parameter, "Argo CD's build variables do not exist; set the value in `render.helm.values`");
-        } else if name.contains('[') && (lists_defaults || !unit.values_files.is_empty()) {
-            unit.block(&parameter, "values replace a list from a file; set the whole list in `render.helm.values`");
+        } else if let Some(cause) = list_in_file(context, unit, &name, lists_defaults) {
+            let advice =
+                format!("values replace a list from a file, and {cause}; set the whole list in `render.helm.values`");
+            unit.block(&parameter, &advice);
         } else if values::set(&mut unit.values, &name, typed).is_none() {
             unit.block(&parameter, "the name is not a valid path; set the value in `render.helm.values`");
         }
     }
+}
+
+/// Names the values file from which a parameter such as `a[0]` may take the rest of its list.
+fn list_in_file(context: &Context<'_>, unit: &Unit, parameter: &str, lists_defaults: bool) -> Option<String> {
+    let (pointer, _) = values::until_list(parameter);
+    let has_list = |values: values::Values| Json::from(values).pointer(&pointer).is_some_and(Json::is_array);
+    // Inline values replace the file's list in Argo CD too.
+    if !parameter.contains('[') || has_list(unit.values.clone()) {
+        return None;
+    }
+    for file in unit.values_files.iter().rev() {
+        match context.repository.exact_text(file).and_then(values::parse).map(has_list) {
+            Some(true) => return Some(format!("{file} has this one")),
+            Some(false) => {}
+            None => return Some(format!("{file} may have this one")),
+        }
+    }
+    lists_defaults.then(|| "the chart's values.yaml may have this one".into())
 }
 
 /// `None` for the values that the chart uses anyway.

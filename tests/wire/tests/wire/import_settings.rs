@@ -253,3 +253,25 @@ fn a_parameter_in_a_list_is_refused_beside_a_published_charts_own_values_file() 
     ensure!(output.contains("values replace a list from a file"), "{output}");
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_parameter_in_a_list_is_refused_only_if_a_values_file_has_that_list() -> Result<()> {
+    let chart = "-- chart/Chart.yaml --\n{apiVersion: v2, name: web, version: 1.0.0}\n-- chart/templates/map.yaml --\n\
+        apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata:\n  logins: {{ join \" \" .Values.logins }}\n";
+    for (file, inline, expected) in [
+        ("replicas: 3", "", Some("new")),
+        ("logins: [a, b]", "valuesObject: {logins: [c, d]}, ", Some("new d")),
+        ("logins: [a, b]", "", None),
+    ] {
+        let helm = format!("valueFiles: [prod.yaml], {inline}parameters: [{{name: 'logins[0]', value: new}}]");
+        let case = application("apps/web", "east", &format!("path: chart, helm: {{{helm}}}"));
+        let checkout = Checkout::new(&format!("{case}{chart}-- chart/prod.yaml --\n{file}\n"), str::to_owned)?;
+        let output = checkout.exits(0, "import --from argocd --offline")?;
+        assert_eq!(output.contains("chart/prod.yaml has this one"), expected.is_none(), "{output}");
+        if let Some(logins) = expected {
+            assert_eq!(checkout.data("web", "east")?["web"]["logins"], logins);
+        }
+    }
+    Ok(())
+}
