@@ -51,10 +51,17 @@ pub(super) fn from(context: &Context<'_>, source: &Field<'_>, written: &str, uni
 pub(super) fn detected(context: &Context<'_>, source: &Field<'_>, from: Json, unit: &mut Unit) {
     let options = source.get("directory");
     let is_recursive = options.get("recurse").is_true();
-    let [mut include, exclude] = ["include", "exclude"].map(|key| Vec::from_iter(options.get(key).text()));
-    let is_ambiguous = |glob: &String| glob.contains(if is_recursive { "*" } else { "/" });
-    if include.iter().chain(&exclude).any(is_ambiguous) {
-        block(unit, &options, "in Drover's globs `*` does not match `/`; check `include` and `exclude`");
+    let [mut include, mut exclude] = ["include", "exclude"].map(|key| Vec::from_iter(options.get(key).text()));
+    let has_unreachable_include = !is_recursive && include.iter().any(|glob| glob.contains('/'));
+    let mut is_exact = !has_unreachable_include;
+    for glob in include.iter_mut().chain(&mut exclude).filter(|glob| is_recursive || glob.contains('/')) {
+        match same_files(glob) {
+            Some(same) => *glob = same,
+            None => is_exact = false,
+        }
+    }
+    if !is_exact {
+        block(unit, &options, "Drover's globs would select other files in subfolders; check `include` and `exclude`");
     }
     if include.is_empty() && !is_recursive {
         include.push("*.{yaml,yml,json}".into());
@@ -64,6 +71,17 @@ pub(super) fn detected(context: &Context<'_>, source: &Field<'_>, from: Json, un
         context.report([source.get("path").finding(Level::Note, &text).because(Cause::Source)]);
     }
     unit.engine = Engine::Remote { from, include, exclude };
+}
+
+/// A glob for the same manifests as one of Argo CD, in which `*` and `**` both match any text, including `/`.
+fn same_files(glob: &str) -> Option<String> {
+    let Some((folder, rest)) = glob.split_once('*') else { return Some(glob.to_owned()) };
+    let ending = match rest.trim_start_matches('*') {
+        "" => ".{yaml,yml,json}",
+        ending => ending,
+    };
+    let is_folder = folder.is_empty() || folder.ends_with('/');
+    (is_folder && !ending.contains(['*', '/'])).then(|| format!("{folder}**/*{ending}"))
 }
 
 /// Writes a kustomization with these fields on top of the source.
@@ -88,4 +106,25 @@ pub(super) fn values_file(from: &Json, path: &str) -> Option<String> {
 pub(super) fn is_same(from: &Json, source: &Field<'_>) -> bool {
     from["git"].as_str().map(repository_id) == source.get("repoURL").text().as_deref().map(repository_id)
         && from["ref"].as_str() == source.get("targetRevision").text().as_deref().filter(|text| *text != "HEAD")
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+    use crate::paths::glob;
+
+    #[test]
+    fn a_translated_glob_selects_the_same_manifests() {
+        let files = ["a.yaml", "b.json", "drafts.yaml", "drafts/a.yaml", "drafts/old/b.json", "web/drafts/a.yaml"];
+        for written in ["drafts/**", "drafts/*", "drafts/*.yaml", "*.yaml", "**.{yaml,json}", "*", "drafts/a.yaml"] {
+            let argo = globset::Glob::new(&written.replace("**", "*")).unwrap().compile_matcher();
+            let own = glob(&same_files(written).unwrap()).unwrap();
+            assert_eq!(files.map(|file| own.is_match(file)), files.map(|file| argo.is_match(file)), "{written}");
+        }
+        for written in ["**/a.yaml", "drafts*", "*/drafts/*", "{*.yaml,*.json}"] {
+            assert_eq!(same_files(written), None, "{written}");
+        }
+    }
 }

@@ -275,3 +275,15 @@ fn a_parameter_in_a_list_is_refused_only_if_a_values_file_has_that_list() -> Res
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_remote_folder_is_refused_only_for_a_glob_that_differs() -> Result<()> {
+    for (glob, is_disabled) in [("drafts/**", false), ("**/draft.yaml", true)] {
+        let source = format!("path: east, directory: {{recurse: true, exclude: '{glob}'}}");
+        let case = application("apps/web", "east", &source).replace("fleet.git", "settings.git");
+        let output = Checkout::new(&case, str::to_owned)?.exits(0, "import --from argocd --offline")?;
+        assert_eq!(output.contains("web.drover.yaml (disabled)"), is_disabled, "{output}");
+    }
+    Ok(())
+}
