@@ -9,10 +9,11 @@ use crate::context::Context;
 use crate::diff_rules::{self, DiffRule, Effect, Scope};
 use crate::finding::Level::{self, Disabled, Note, Untranslated};
 use crate::finding::{Cause, Finding};
+use crate::inspect;
 use crate::object::{Field, Object, Rule};
 use crate::paths::base_name;
 use crate::selectors::NAME_LABEL;
-use crate::unit::Unit;
+use crate::unit::{Engine, Unit};
 
 /// Assumed for a root that names none.
 pub(super) const NAMESPACE: &str = "argocd";
@@ -199,11 +200,17 @@ fn sources(context: &Context<'_>, spec: &Field<'_>, base: &Unit) -> Result<Vec<U
         }
     }
     let mut units = Vec::new();
-    for source in &deployed {
+    for (index, source) in deployed.iter().enumerate() {
         let mut unit = base.clone();
         source::read(context, source, &all, &mut unit)?;
+        let is_empty = matches!(unit.engine, Engine::Manifests { .. }) && inspect::files(context, &unit).is_empty();
+        if is_empty && source.get("ref").exists() {
+            context.note(&source.get("path"), Note, "it has only values files, so it needs no bundle");
+            continue;
+        }
         let own_name = source.get("name").text().or(source.get("chart").text()).or(source.get("path").text());
-        if !units.is_empty() {
+        // By position, so that a name does not depend on the files of an earlier source.
+        if index > 0 {
             unit.name = format!("{}-{}", unit.name, base_name(own_name.unwrap_or_default().trim_end_matches('/')));
         }
         units.push(unit);

@@ -287,3 +287,28 @@ fn a_remote_folder_is_refused_only_for_a_glob_that_differs() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Helm and Kustomize"]
+fn a_source_with_only_values_files_gets_no_bundle() -> Result<()> {
+    let repository = "repoURL: 'https://git.example.com/acme/fleet.git'";
+    let case = format!(
+        "-- apps/web.yaml --\napiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {{name: web}}\nspec:\n  \
+         destination: {{name: east, namespace: shop}}\n  sources:\n  \
+         - {{{repository}, path: chart, helm: {{valueFiles: [$own/settings/prod.yaml]}}}}\n  \
+         - {{{repository}, path: settings, ref: own}}\n\
+         -- chart/Chart.yaml --\n{{apiVersion: v2, name: web, version: 1.0.0}}\n-- settings/prod.yaml --\nreplicas: 3\n{}",
+        config_map("chart/templates", "web", "a: b")
+    );
+    for (more, has_bundle) in [(String::new(), false), (config_map("settings", "extra", "a: b"), true)] {
+        let checkout = Checkout::new(&format!("{case}{more}"), str::to_owned)?;
+        let output = checkout.exits(0, "import --from argocd --offline")?;
+        assert_eq!(
+            checkout.new_files()?.contains_key("drover/bundles/web-settings.drover.yaml"),
+            has_bundle,
+            "{output}"
+        );
+        ensure!(!checkout.exits(0, "lint")?.contains("has no manifests"));
+    }
+    Ok(())
+}
