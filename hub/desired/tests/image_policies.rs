@@ -60,6 +60,19 @@ fn semver_ranges_follow_flux() {
 }
 
 #[test]
+fn tags_with_two_numbers_get_a_rule_that_follows_them() {
+    let tags = "16.8 16.9 16.10 17.1 latest";
+    let advice = |fields: &str| {
+        spec(fields).selection().compile().unwrap().advice(&Vec::from_iter(tags.split(' ').map(String::from)))
+    };
+    assert_eq!(newest("semver: 16.x", tags), "none");
+    let found = advice("semver: 16.x");
+    let fields = found.strip_prefix("a version has three numbers; to follow tags such as 16.10, add ").unwrap();
+    assert_eq!(newest(&format!("semver: 16.x, {}", fields.replace(" and ", ", ")), tags), "16.10");
+    assert_eq!(advice("semver: 18.x"), "check its rule");
+}
+
+#[test]
 fn patterns_filter_and_order_tags() {
     let tags = "main-ab-99 main-0f-100 dev-ff-500 main-cd-x 20260101120000000001 20260101120000000002";
     for (fields, expected) in [

@@ -154,6 +154,19 @@ impl TagRule {
         self.highest(tags.iter().filter(|tag| is_tag(tag) && !is_attachment(tag)))
     }
 
+    /// The next step if [`Self::newest`] finds none of these tags.
+    #[must_use]
+    pub fn advice(&self, tags: &[String]) -> String {
+        let padded = Vec::from_iter(tags.iter().map(|tag| format!("{tag}.0")));
+        let is_plain_range = matches!(self.choice, Choice::Semver(_)) && self.pattern.is_none();
+        match self.newest(&padded).and_then(|tag| tag.strip_suffix(".0")) {
+            Some(tag) if is_plain_range => format!(
+                r"a version has three numbers; to follow tags such as {tag}, add pattern: '^v?\d+\.\d+$' and extract: $0.0"
+            ),
+            _ => "check its rule".into(),
+        }
+    }
+
     /// Like [`Self::newest`], for the versions of a chart.
     #[must_use]
     pub fn newest_version<'a>(&'a self, versions: &'a [String]) -> Option<&'a str> {

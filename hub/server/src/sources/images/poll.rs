@@ -120,12 +120,14 @@ impl Reader<'_> {
         let rule = spec.selection().compile().map_err(|error| Error::Setup(error.message))?;
         let tags = if rule.fixed_tag().is_some() { Arc::default() } else { self.tags().await? };
         let count = tags.len();
-        let newest = spawn_blocking(move || rule.newest(&tags).map(str::to_owned)).await;
-        let Some(tag) = newest.map_err(|_| Error::Setup(panicked("choosing a tag")))? else {
-            return Ok(Found::NoTag(match count {
-                0 => format!("{} has no tags; push an image", spec.repository),
-                _ => format!("the policy allows no tag of {} ({count} found); check its rule", spec.repository),
-            }));
+        let newest = spawn_blocking(move || rule.newest(&tags).map(str::to_owned).ok_or_else(|| rule.advice(&tags)));
+        let tag = match newest.await.map_err(|_| Error::Setup(panicked("choosing a tag")))? {
+            Ok(tag) => tag,
+            Err(_) if count == 0 => return Ok(Found::NoTag(format!("{} has no tags; push an image", spec.repository))),
+            Err(advice) => {
+                let repository = &spec.repository;
+                return Ok(Found::NoTag(format!("the policy allows no tag of {repository} ({count} found); {advice}")));
+            }
         };
         let digest = self.digest(&tag).await?;
         let image = Image { name: spec.repository.clone(), tag, digest: digest.to_string() };
