@@ -7,8 +7,9 @@ use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 pub(super) use crate::source::tree::IN_SUBMODULE;
 use crate::source::tree::{File, Snapshot};
 
-pub(super) const INVALID_NAME: &str =
-    "the file name is not UTF-8, has control characters, is too long or is reserved; rename or exclude the file";
+pub(super) const INVALID_NAME: &str = "the path is longer than 1,024 bytes, or its name is not UTF-8, has control characters or is \
+                                       reserved; rename or exclude the file";
+const _: () = assert!(crate::limits::TREE_PATH_BYTES_MAX == 1_024, "INVALID_NAME states the limit");
 
 /// All entries below a folder. The empty folder is the root.
 pub(super) fn below<'a>(snapshot: &'a Snapshot, folder: &str) -> impl Iterator<Item = (&'a String, &'a File)> {

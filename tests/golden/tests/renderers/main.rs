@@ -82,7 +82,8 @@ fn all_trials() -> Vec<Trial> {
             missing_file_holds_only_its_cluster, equal_inputs_render_once, chooses_overlays_and_components,
             only_git_chooses_a_file_in_the_source;
         slips:
-            notes_gates_without_effect, refuses_gates_that_a_slip_removes, refusals_name_their_cause, notes_slips_in_objects, explains_charts,
+            notes_gates_without_effect, refuses_gates_that_a_slip_removes, refusals_name_their_cause,
+            long_path_names_its_limit, notes_slips_in_objects, explains_charts,
             drops_the_revision_of_an_exported_deployment, notes_label_values_that_no_cluster_has,
             notes_kinds_that_match_nothing, notes_kinds_that_no_cluster_serves, a_protected_kind_is_not_recreated,
             notes_a_name_with_the_revision, overrides_add_api_versions,

@@ -258,3 +258,9 @@ pub(crate) fn finds_a_submodule_that_is_not_checked_out() -> Result<()> {
     std::fs::create_dir(sample.path().join("vendor"))?;
     sample.check(&["defect vendor/base is in a Git submodule"])
 }
+
+pub(crate) fn long_path_names_its_limit() -> Result<()> {
+    let sample = plain("")?;
+    sample.write(&format!("app/{}a.yaml", format!("{}/", "d".repeat(180)).repeat(6)), &config_map("deep", "a"))?;
+    sample.check(&["defect the path is longer than 1,024 bytes"])
+}
