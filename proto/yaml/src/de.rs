@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::de::value::{MapAccessDeserializer, MapDeserializer, StrDeserializer};
-use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
+use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, Expected, IntoDeserializer, Unexpected, Visitor};
 
 use super::{Data, Key, Node};
 
@@ -37,6 +37,21 @@ impl DeError {
 impl de::Error for DeError {
     fn custom<T: fmt::Display>(message: T) -> Self {
         Self { line: 0, message: message.to_string() }
+    }
+
+    /// Serde's own message has the names of Rust's types.
+    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        let expected = expected.to_string();
+        let expected = match expected.as_str() {
+            "f32" | "f64" => "a number",
+            "i32" | "i64" => "an integer",
+            "u8" | "u16" | "u32" | "u64" | "usize" => "an integer that is not negative",
+            other => other,
+        };
+        match found {
+            Unexpected::Unit => Self::custom(format!("the value is missing; expected {expected}")),
+            found => Self::custom(format!("invalid type: {found}, expected {expected}")),
+        }
     }
 
     fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {

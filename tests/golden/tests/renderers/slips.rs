@@ -264,3 +264,9 @@ pub(crate) fn long_path_names_its_limit() -> Result<()> {
     sample.write(&format!("app/{}a.yaml", format!("{}/", "d".repeat(180)).repeat(6)), &config_map("deep", "a"))?;
     sample.check(&["defect the path is longer than 1,024 bytes"])
 }
+
+pub(crate) fn an_empty_name_is_missing() -> Result<()> {
+    let sample = plain("")?;
+    sample.write("two.drover.yaml", "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata:\n  name:\n")?;
+    sample.check(&["defect the value is missing; expected a string"])
+}
