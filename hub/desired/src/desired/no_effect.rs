@@ -74,7 +74,8 @@ impl LabelNotes<'_> {
 
     fn key<S>(&mut self, item: &Declared<S>, parent: &str, field: &str, key: Option<&str>) {
         let Some(key) = key.filter(|key| !self.known.values.contains_key(key) && is_declarable(key)) else { return };
-        let advice = advice(closest(key, &Vec::from_iter(self.known.values.keys().copied())));
+        let known = closest(key, &Vec::from_iter(self.known.values.keys().copied()));
+        let advice = advice(known.filter(|known| has_close_ending(key, known)));
         let message = format!("no declared cluster has the label {key:?} of this {field}; {advice}");
         self.notes.push(item.defect(&format!("{parent}.{field}"), message).as_note());
     }
@@ -97,6 +98,14 @@ impl LabelNotes<'_> {
             format!("no declared cluster has the value {value:?} for the label {key:?} of this selector; {advice}");
         self.notes.push(item.defect(&format!("{parent}.selector"), message).as_note());
     }
+}
+
+/// Labels share long prefixes, which make `cluster-group` seem close to `cluster-profile`.
+fn has_close_ending(key: &str, known: &str) -> bool {
+    let [key_words, known_words] = [key, known].map(|text| text.split_inclusive(['-', '_', '.', '/']));
+    let shared = key_words.zip(known_words).take_while(|(one, other)| one == other);
+    let length: usize = shared.map(|(word, _)| word.len()).sum();
+    closest(&key[length..], &[&known[length..]]).is_some()
 }
 
 fn advice(closest: Option<&str>) -> String {

@@ -83,6 +83,7 @@ fn all_trials() -> Vec<Trial> {
             only_git_chooses_a_file_in_the_source;
         slips:
             notes_gates_without_effect, refuses_gates_that_a_slip_removes, refusals_name_their_cause,
+            suggests_no_label_for_its_prefix_alone,
             an_empty_name_is_missing,
             long_path_names_its_limit, notes_slips_in_objects, explains_charts,
             drops_the_revision_of_an_exported_deployment, notes_label_values_that_no_cluster_has,

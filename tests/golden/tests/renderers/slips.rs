@@ -270,3 +270,11 @@ pub(crate) fn an_empty_name_is_missing() -> Result<()> {
     sample.write("two.drover.yaml", "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata:\n  name:\n")?;
     sample.check(&["defect the value is missing; expected a string"])
 }
+
+pub(crate) fn suggests_no_label_for_its_prefix_alone() -> Result<()> {
+    let sample = plain("overrides: [selector: {matchLabels: {cluster-group: a}}]")?;
+    sample.declare("Cluster", "one", "cluster-profile: a", "")?;
+    sample.check(&["note \"cluster-group\" of this selector; correct it, unless a join token sets it"])?;
+    sample.bundle("app", "overrides: [selector: {matchLabels: {cluster-porfiel: a}}]")?;
+    sample.check(&["note did you mean \"cluster-profile\"?"])
+}
