@@ -394,6 +394,7 @@ impl Worktree {
         self.check_bundle_limit(&mut defects);
         self.variable_notes(&mut defects);
         self.hiding_default_notes(&mut defects);
+        self.typographic_quote_notes(&mut defects);
         self.host_notes(&mut defects);
         defects.extend(self.version_notes());
         self.object_notes(&mut defects);

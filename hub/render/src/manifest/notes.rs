@@ -2,7 +2,7 @@
 
 use hub_desired::desired::{Engine, RenderInput};
 use hub_desired::source::catalog::Defect;
-use hub_desired::source::yaml::Node;
+use hub_desired::source::yaml::{Data, Node};
 use proto_model::GroupKind;
 use proto_model::annotations::REPLACE;
 use proto_model::protected_kinds::stands_for_machines_or_data;
@@ -23,6 +23,9 @@ pub(crate) fn of(input: &RenderInput, manifest: &Manifest) -> Option<Defect> {
     if let Some((known, _)) = builtin_apis::near_miss(api_version, kind).filter(|_| misspelt_kind(manifest).is_none()) {
         return note(&["kind"], format!("Kubernetes has no such kind in {api_version}; write `apiVersion: {known}`"));
     }
+    if let Some(key) = stray_key(manifest).filter(|_| api_version == "v1" && matches!(kind, "ConfigMap" | "Secret")) {
+        return note(&[key], format!("a {kind} has no field {key:?}; if it is a key, indent it below the others"));
+    }
     let replace = ["metadata", "annotations", REPLACE];
     if text(&replace).is_some_and(|value| value != "never")
         && stands_for_machines_or_data(&GroupKind::of(api_version, kind))
@@ -34,10 +37,23 @@ pub(crate) fn of(input: &RenderInput, manifest: &Manifest) -> Option<Defect> {
     None
 }
 
+/// A top-level value that neither a ConfigMap nor a Secret has.
+fn stray_key(manifest: &Manifest) -> Option<&str> {
+    const FIELDS: [&str; 7] = ["apiVersion", "kind", "type", "immutable", "data", "binaryData", "stringData"];
+    let Data::Map(entries) = &manifest.node.data else { return None };
+    let scalars =
+        entries.iter().filter(|(_, value)| matches!(value.data, Data::Text(_) | Data::Number(..) | Data::Bool(..)));
+    scalars.map(|(key, _)| key.text.as_str()).find(|key| !FIELDS.contains(key))
+}
+
 /// No cluster has such a kind, and the object with the right one would count as removed.
 pub(crate) fn misspelt_kind(manifest: &Manifest) -> Option<Defect> {
     let text = |field: &str| manifest.node.get(field).and_then(Node::text);
     let (api_version, kind) = (text("apiVersion")?, text("kind")?);
+    if !kind.is_ascii() {
+        let message = format!("{}: the kind has characters that are not ASCII; type it again", manifest.display_name());
+        return Some(manifest.defect(["kind"], message));
+    }
     let (known_version, known_kind) = builtin_apis::near_miss(api_version, kind)?;
     if GroupKind::of(api_version, kind) == GroupKind::of(known_version, known_kind)
         || builtin_apis::removed_in(api_version, kind).is_some()

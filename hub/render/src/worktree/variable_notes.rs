@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use hub_desired::desired::early_binding::ListedVariables;
 use hub_desired::desired::{ObjectMeta, RenderInput, unlisted_variables};
-use hub_desired::source::catalog::Defect;
+use hub_desired::source::catalog::{Declared, Defect};
 use hub_desired::source::kind_scope::scope;
+use proto_model::Value;
 use proto_model::bind::{self, Form};
 use proto_model::object::annotation;
 use serde_json::Value as Json;
@@ -45,6 +46,20 @@ impl Worktree {
         }
     }
 
+    /// Word processors and chats replace quotes, and YAML reads the new ones as part of the value.
+    pub(super) fn typographic_quote_notes(&self, defects: &mut BTreeSet<Defect>) {
+        for item in self.catalog.clusters.values() {
+            defects.extend(item.spec.variables.iter().filter_map(|(name, value)| quote_note(item, name, &value.0)));
+        }
+        for item in &self.catalog.variable_sets {
+            defects.extend(item.spec.variables.iter().filter_map(|(name, value)| quote_note(item, name, &value.0)));
+        }
+        for item in self.catalog.bundles.values() {
+            let variables = item.spec.variables.iter();
+            defects.extend(variables.filter_map(|(name, spec)| quote_note(item, name, &spec.default.as_ref()?.0)));
+        }
+    }
+
     /// For a rendering that failed with assumed values.
     pub(super) fn example_note(&self, input: &RenderInput) -> Option<Defect> {
         let item = self.catalog.bundles.get(&input.bundle).filter(|_| !input.supplied.is_empty())?;
@@ -77,6 +92,15 @@ impl Worktree {
             }
         }
     }
+}
+
+fn quote_note<S>(item: &Declared<S>, name: &str, value: &Value) -> Option<Defect> {
+    const QUOTES: [char; 6] = ['“', '”', '„', '‘', '’', '‚'];
+    let is_quoted = matches!(value, Value::Text(text) if text.starts_with(QUOTES) && text.ends_with(QUOTES));
+    is_quoted.then(|| {
+        let message = format!("the typographic quotes around {name} are part of its value; use \" instead");
+        item.defect(&format!("spec.variables.{name}"), message).as_note()
+    })
 }
 
 fn messages(manifest: &Json, meta: &ObjectMeta, listed: &ListedVariables) -> Vec<String> {

@@ -83,6 +83,7 @@ fn all_trials() -> Vec<Trial> {
             only_git_chooses_a_file_in_the_source;
         slips:
             notes_gates_without_effect, refuses_gates_that_a_slip_removes, refusals_name_their_cause,
+            names_slips_of_pasted_text,
             suggests_no_label_for_its_prefix_alone,
             an_empty_name_is_missing,
             long_path_names_its_limit, notes_slips_in_objects, explains_charts,

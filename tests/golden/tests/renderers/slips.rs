@@ -278,3 +278,16 @@ pub(crate) fn suggests_no_label_for_its_prefix_alone() -> Result<()> {
     sample.bundle("app", "overrides: [selector: {matchLabels: {cluster-porfiel: a}}]")?;
     sample.check(&["note did you mean \"cluster-profile\"?"])
 }
+
+pub(crate) fn names_slips_of_pasted_text() -> Result<()> {
+    let sample = plain("variables: {size: s}")?;
+    sample.write("app/a.yaml", &config_map("app", "${size}"))?;
+    sample.declare("Cluster", "one", "", "variables: {size: “large”}")?;
+    sample.check(&["note the typographic quotes around size are part of its value"])?;
+    let sample = plain("")?;
+    sample
+        .write("app/a.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: app}\ndata:\n  a: b\nmode: fast\n")?;
+    sample.check(&["note app/a.yaml:6: ConfigMap app: a ConfigMap has no field \"mode\""])?;
+    sample.write("app/a.yaml", &config_map("app", "a").replace("ConfigMap", "ＣｏｎｆｉｇＭａｐ"))?;
+    sample.check(&["defect the kind has characters that are not ASCII"])
+}
