@@ -2,6 +2,7 @@
 
 mod alike;
 mod canaries;
+mod cluster_scoped;
 mod encrypted;
 mod fold;
 mod holds;
@@ -268,8 +269,9 @@ impl<'a> BundleComparison<'a> {
 
     /// With the values of Secrets.
     fn differences(&self, (old, new): Transition<'_>) -> Vec<ObjectChange> {
-        let before = objects(self.before, self.bundle, old);
+        let mut before = objects(self.before, self.bundle, old);
         let after = objects(self.after, self.bundle, new);
+        cluster_scoped::match_identities(self.after, &mut before, &after);
         let mut changes = differences(&before, &after);
         if let Some(rendered) = new.and_then(|content| self.after.rendered(self.bundle, &content.variant)) {
             changes.iter_mut().for_each(|change| unapplied::mark(change, &before, &after, &rendered.variant.settings));

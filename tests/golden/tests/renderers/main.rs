@@ -73,7 +73,7 @@ fn all_trials() -> Vec<Trial> {
             template_errors_name_file_and_line, reports_invalid_values, reports_incompatible_kube_version,
             rejects_link_in_archive, rejects_lfs_pointer_in_chart, values_are_not_quoted;
         comparison: generated_sources_equal_the_tools;
-        plan: predicts_the_goals_of_the_hub;
+        plan: predicts_the_goals_of_the_hub, a_cluster_scoped_resource_survives_another_namespace;
         dependencies:
             refuses_another_version, ignore_file_stays_in_its_chart, names_an_undeclared_archive,
             builds_the_subcharts_that_helm_loads, charts_see_a_full_version,

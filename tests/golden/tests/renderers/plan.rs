@@ -10,7 +10,7 @@ use hub_desired::desired::{
 use hub_desired::goal::withheld;
 use hub_desired::source::catalog::Guard;
 use hub_desired::source::tree::{File, Mode, Snapshot};
-use hub_render::worktree::plan::plan;
+use hub_render::worktree::plan::{ChangeKind, plan};
 use hub_render::worktree::{FleetCluster, Loader, SourceRole, Worktree};
 use hub_render::{RenderError, Renderer};
 use proto_model::Digest;
@@ -18,6 +18,7 @@ use serde_json::{Value as Json, json};
 
 use crate::dice::{Dice, seeds};
 use crate::repositories::{config_map, renderer};
+use crate::sample::Sample;
 
 const BUNDLE: &str = "main/app";
 const COMMITS: usize = 3;
@@ -171,5 +172,29 @@ pub(crate) fn predicts_the_goals_of_the_hub() -> Result<()> {
     }
     eprintln!("{changes_beside_a_hold} plans had a change beside a held cluster");
     ensure!(changes_beside_a_hold > 0);
+    Ok(())
+}
+
+pub(crate) fn a_cluster_scoped_resource_survives_another_namespace() -> Result<()> {
+    for (scope, expected) in
+        [("Cluster", &[ChangeKind::Changed][..]), ("Namespaced", &[ChangeKind::Removed, ChangeKind::Added])]
+    {
+        let sample = Sample::new("")?;
+        sample.bundle("operator", "")?;
+        let spec = json!({"group": "example.com", "scope": scope, "names": {"kind": "Issuer", "plural": "issuers"},
+            "versions": [{"name": "v1", "served": true, "storage": true}]});
+        let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": "issuers.example.com"}, "spec": spec});
+        sample.write("operator/crd.json", &crd.to_string())?;
+        let tree = |namespace: &str| {
+            let metadata = json!({"name": "main", "namespace": namespace});
+            let issuer = json!({"apiVersion": "example.com/v1", "kind": "Issuer", "metadata": metadata});
+            sample.write("app/issuer.json", &issuer.to_string())?;
+            sample.as_on_hub()
+        };
+        let changes = plan(&tree("a")?, &tree("b")?).changes;
+        let kinds = Vec::from_iter(changes.iter().flat_map(|change| &change.objects).map(|object| object.kind));
+        ensure!(kinds == expected, "{scope}: {changes:?}");
+    }
     Ok(())
 }
