@@ -19,6 +19,7 @@ use proto_wire::compress::compress;
 use serde_json::json;
 use spoke_core::port::Cluster;
 use spoke_memory::Memory;
+use tokio::task::JoinSet;
 
 use hub::{Hub, Session, Spoke, request};
 
@@ -41,6 +42,13 @@ async fn assign(session: &Session) -> Digest {
 
 /// Assigns one bundle with these objects to an empty spoke. Returns the new root digest.
 async fn assign_all(session: &Session, objects: &[Object]) -> Digest {
+    let (after, messages) = assignment(session.hello.root, objects);
+    session.send_all(&messages).await;
+    after
+}
+
+/// The new root digest, and the messages that lead to it from `base`.
+fn assignment(base: Digest, objects: &[Object]) -> (Digest, Vec<ToSpoke>) {
     let digests = objects.iter().map(|object| object.digest).collect();
     let variant = Variant { settings: Settings::default(), objects: digests };
     let entry = Entry::Run(Assignment {
@@ -50,24 +58,21 @@ async fn assign_all(session: &Session, objects: &[Object]) -> Digest {
         rules: RULES,
     });
     let after = root(&BTreeMap::from([("main/web".to_owned(), entry.digest())]));
-    session
-        .send(ToSpoke::Delta(Delta {
-            fence: Fence { hub_id: "0123".into(), epoch: 1, incarnation: 1, generation: 1 },
-            fence_mac: vec![1],
-            base: session.hello.root,
-            root: after,
-            set: BTreeMap::from([("main/web".to_owned(), entry)]),
-            forget: Vec::new(),
-        }))
-        .await;
+    let delta = ToSpoke::Delta(Delta {
+        fence: Fence { hub_id: "0123".into(), epoch: 1, incarnation: 1, generation: 1 },
+        fence_mac: vec![1],
+        base,
+        root: after,
+        set: BTreeMap::from([("main/web".to_owned(), entry)]),
+        forget: Vec::new(),
+    });
     let bytes = compress(&variant.encode(), None).unwrap().into();
-    session.send(ToSpoke::Variant(VariantPart { digest: variant.digest(), base: None, bytes })).await;
+    let variant = ToSpoke::Variant(VariantPart { digest: variant.digest(), base: None, bytes });
     let part = |object: &Object| {
         let bytes = compress(&object.body, None).unwrap().into();
         ToSpoke::Body(BodyPart { digest: object.digest, base: None, bytes })
     };
-    session.send_all(&objects.iter().map(part).collect::<Vec<_>>()).await;
-    after
+    (after, [delta, variant].into_iter().chain(objects.iter().map(part)).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -261,21 +266,33 @@ async fn fails_without_enrollment_or_token() {
     assert!(error.to_string().contains("drover cluster join-token"), "{error}");
 }
 
+/// Returns the session once its spoke has stored an assignment; `None` if the stream ends first.
+async fn deliver(mut session: Session) -> Option<Session> {
+    let (after, messages) = assignment(session.hello.root, &[config_map("settings")]);
+    session.try_send_all(&[hub::welcome("first")]).await?;
+    if session.hello.root != after {
+        session.try_send_all(&messages).await?;
+        session.try_receive(|message| matches!(message, ToHub::Ack { .. }).then_some(())).await?;
+    }
+    Some(session)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn many_spokes_run_in_one_process() {
     let mut hub = Hub::start().await;
     let dir = tempfile::tempdir().unwrap();
-    let spokes: Vec<Spoke> =
-        (0..50).map(|n| Spoke::start(dir.path().join(n.to_string()), Some(hub.token("t1")), cluster())).collect();
-    let mut sessions = Vec::new();
-    for _ in 0..spokes.len() {
-        let session = hub.accept().await;
-        session.welcome("first").await;
-        assign(&session).await;
-        sessions.push(session);
-    }
-    for session in &mut sessions {
-        session.receive(|message| matches!(message, ToHub::Ack { .. }).then_some(())).await;
+    let start =
+        |name: String| Spoke::start(dir.path().join(&name), Some(hub.token("t1")), Arc::new(Memory::volatile(&name)));
+    let spokes: Vec<Spoke> = (0..50).map(|number| start(number.to_string())).collect();
+    // On a busy machine a spoke can give up a stream and open another, so this counts clusters and not streams.
+    let (mut deliveries, mut by_cluster) = (JoinSet::new(), BTreeMap::new());
+    while by_cluster.len() < spokes.len() {
+        tokio::select! {
+            session = hub.accept() => drop(deliveries.spawn(deliver(session))),
+            Some(delivered) = deliveries.join_next() => {
+                by_cluster.extend(delivered.unwrap().map(|session| (session.hello.cluster_uid.clone(), session)));
+            }
+        }
     }
     for spoke in spokes {
         spoke.stop().await;

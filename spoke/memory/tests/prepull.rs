@@ -125,6 +125,8 @@ async fn prepull_pods_are_bounded_and_swept() {
     let metadata = json!({"name": "copy", "namespace": "default", "labels": own["metadata"]["labels"]});
     let copy = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": own["spec"]});
     cluster.with_state(|state, now| state.create(&copy, "test", now).unwrap());
+    // A Pod that starts between a sweep's list and its deletion is left to the next sweep.
+    cluster.with_state(|state, now| state.advance(now + 60_000));
     sweep(&cluster, &["main/web".into()].into()).await.unwrap();
     assert_eq!(pods(&cluster).len(), 9);
     sweep(&cluster, &["main/other".into()].into()).await.unwrap();

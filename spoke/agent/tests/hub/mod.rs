@@ -45,33 +45,34 @@ impl Session {
         self.send_all(&[message]).await;
     }
 
-    /// Encodes all messages first, so that they are sent as fast as possible.
     pub(crate) async fn send_all(&self, messages: &[ToSpoke]) {
+        self.try_send_all(messages).await.expect("the stream ended");
+    }
+
+    /// `None` if the stream has ended. Encodes all messages first, so that they are sent as fast as possible.
+    pub(crate) async fn try_send_all(&self, messages: &[ToSpoke]) -> Option<()> {
         let encoded: Vec<_> = messages.iter().flat_map(|message| to_spoke::encode(message).unwrap()).collect();
         for message in encoded {
-            self.send.send(Ok(message)).await.unwrap();
+            self.send.send(Ok(message)).await.ok()?;
         }
+        Some(())
     }
 
     pub(crate) async fn welcome(&self, token: &str) {
-        let session_token = token.as_bytes().to_vec();
-        self.send(ToSpoke::Welcome {
-            session_token,
-            want_holding: false,
-            want_reports: false,
-            want_recount: false,
-            addresses: Vec::new(),
-        })
-        .await;
+        self.send(welcome(token)).await;
     }
 
     /// Skips messages until `extract` returns a value.
     pub(crate) async fn receive<T>(&mut self, extract: impl Fn(ToHub) -> Option<T>) -> T {
+        self.try_receive(extract).await.expect("the stream ended")
+    }
+
+    /// `None` if the stream ends first.
+    pub(crate) async fn try_receive<T>(&mut self, extract: impl Fn(ToHub) -> Option<T>) -> Option<T> {
         timeout(TIMEOUT, async {
             loop {
-                let message = self.received.recv().await.expect("the stream ended");
-                if let Some(found) = extract(message) {
-                    return found;
+                if let Some(found) = extract(self.received.recv().await?) {
+                    return Some(found);
                 }
             }
         })
@@ -84,6 +85,16 @@ impl Session {
         timeout(TIMEOUT, async { while self.received.recv().await.is_some() {} })
             .await
             .expect("the spoke did not close the stream");
+    }
+}
+
+pub(crate) fn welcome(token: &str) -> ToSpoke {
+    ToSpoke::Welcome {
+        session_token: token.as_bytes().to_vec(),
+        want_holding: false,
+        want_reports: false,
+        want_recount: false,
+        addresses: Vec::new(),
     }
 }
 
