@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto_model::{Identity, object};
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 use spoke_core::limits;
 use spoke_core::port::{Failure, Kind, Outcome, PageQuery, Pod, PodPage, Reason};
 
@@ -41,7 +41,7 @@ impl State {
             );
             return Err(fail(Reason::Conflict, message));
         }
-        let live = self.edit(&identity, "drover-spoke", |object| merge_patch(object, patch), now)?;
+        let live = self.edit(&identity, "drover-spoke", |object| json_patch::merge(object, patch), now)?;
         Ok(Outcome::Patched(live.with_status(resolved.status)))
     }
 
@@ -114,38 +114,5 @@ impl State {
         let items: Vec<Json> = matches.by_ref().take(limits::POD_PAGE_OBJECTS).collect();
         let last = matches.next().and(items.last()).and_then(|last| object::identity(last).ok());
         Ok((items, last.map(|last| format!("{}/{}", last.namespace, last.name))))
-    }
-}
-
-/// RFC 7386.
-fn merge_patch(target: &mut Json, patch: &Json) {
-    let Json::Object(fields) = patch else {
-        *target = patch.clone();
-        return;
-    };
-    if !target.is_object() {
-        *target = Json::Object(Map::new());
-    }
-    let Some(map) = target.as_object_mut() else { return };
-    for (key, value) in fields {
-        if value.is_null() {
-            map.remove(key);
-        } else {
-            merge_patch(map.entry(key.clone()).or_insert(Json::Null), value);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn merge_patch_sets_removes_and_replaces_lists() {
-        let mut object = json!({"a": {"b": 1, "c": [1, 2]}, "d": "x"});
-        merge_patch(&mut object, &json!({"a": {"b": null, "c": [3], "e": {"f": null}}, "d": {"g": true}}));
-        assert_eq!(object, json!({"a": {"c": [3], "e": {}}, "d": {"g": true}}));
     }
 }

@@ -71,6 +71,7 @@ const PURE_USES: &[&str] = &[
     "imbl",
     // With its bundled time zone database.
     "jiff",
+    "json-patch",
     "nodejs-semver",
     "regex",
     "roaring",

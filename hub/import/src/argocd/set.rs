@@ -236,7 +236,8 @@ fn apply_patch(field: &Field<'_>, application: &mut Json, text: &Json, failures:
     if let Some(Json::Object(spec)) = patch.get_mut("spec") {
         spec.remove("project");
     }
-    merge_patch(application, &patch.into());
+    // No list in an Application's `spec` has a merge key, so a strategic merge replaces lists too.
+    json_patch::merge(application, &patch.into());
     Ok(())
 }
 
@@ -244,22 +245,6 @@ fn apply_patch(field: &Field<'_>, application: &mut Json, text: &Json, failures:
 fn has_bare_label(text: &str) -> bool {
     let mut values = text.split(" ${cluster.labels.").skip(1).filter_map(|rest| rest.split_once('}'));
     values.any(|(_, after)| after.chars().next().is_none_or(|next| next.is_whitespace() || ",]}".contains(next)))
-}
-
-/// No list in an Application's `spec` has a merge key, so a strategic merge replaces lists.
-pub(super) fn merge_patch(target: &mut Json, patch: &Json) {
-    match (target, patch) {
-        (Json::Object(fields), Json::Object(changes)) => {
-            for (key, change) in changes {
-                if change.is_null() {
-                    fields.remove(key);
-                } else {
-                    merge_patch(fields.entry(key).or_insert(Values::new().into()), change);
-                }
-            }
-        }
-        (target, _) => *target = patch.clone(),
-    }
 }
 
 /// A generator's template must have all required fields, so its empty ones do not count.

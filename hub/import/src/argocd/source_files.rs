@@ -2,7 +2,6 @@
 
 use serde_json::Value as Json;
 
-use super::set::merge_patch;
 use crate::context::Context;
 use crate::finding::{Cause, Finding, Level, Place};
 use crate::object::{Field, Object};
@@ -32,7 +31,7 @@ pub(super) fn apply(context: &Context<'_>, source: &Field<'_>, folder: &str, uni
             let flag = parameter.remove("forcestring");
             parameter.extend(flag.map(|flag| ("forceString".to_owned(), flag)));
         }
-        merge_patch(&mut options, &patch);
+        json_patch::merge(&mut options, &patch);
         let advice = "its settings were copied into the bundle; to keep the images updated, declare an ImagePolicy";
         context.report([finding(Level::Untranslated, advice)]);
         context.copied.borrow_mut().insert(Place { file, line: 0 });

@@ -155,7 +155,7 @@ impl World {
     pub async fn edit(&self, identity: &Identity, patch: Json) {
         match &self.backend {
             Backend::Memory(memory) => {
-                let change = |object: &mut Json| merge_patch(object, &patch);
+                let change = |object: &mut Json| json_patch::merge(object, &patch);
                 memory.with_state(|state, now| state.edit(identity, "kubectl-patch", change, now)).unwrap();
             }
             Backend::Kube(real) => {
@@ -409,25 +409,6 @@ pub fn failure(outcome: Outcome) -> Failure {
 /// A kind at v1.
 pub fn kind(group: &str, kind: &str) -> Kind {
     Kind { kind: GroupKind { group: group.into(), kind: kind.into() }, version: "v1".into() }
-}
-
-/// RFC 7386.
-fn merge_patch(target: &mut Json, patch: &Json) {
-    let Json::Object(patch) = patch else {
-        *target = patch.clone();
-        return;
-    };
-    if !target.is_object() {
-        *target = Json::Object(serde_json::Map::new());
-    }
-    let target = target.as_object_mut().unwrap();
-    for (key, value) in patch {
-        if value.is_null() {
-            target.remove(key);
-        } else {
-            merge_patch(target.entry(key.clone()).or_insert(Json::Null), value);
-        }
-    }
 }
 
 async fn kubectl(real: &Arc<tests_tools::Client>, args: &[&str], identity: &Identity) {
