@@ -1,8 +1,12 @@
 //! Applies `.sourceignore` and `.fleetignore`, which have the format of `.gitignore`.
 
+use gix_ignore::glob::Pattern;
+use gix_ignore::glob::pattern::Case;
+use gix_ignore::glob::wildmatch::Mode;
+
 use crate::context::Context;
 use crate::inspect;
-use crate::paths::{child, glob, parent, within};
+use crate::paths::{child, parent, within};
 use crate::unit::Unit;
 
 /// Excludes the manifests that ignore files of this name hide today.
@@ -19,20 +23,25 @@ pub(crate) fn apply(context: &Context<'_>, unit: &mut Unit, name: &str) {
     }
 }
 
-/// The verdict of the last rule that matches.
+/// The verdict of the last rule that matches the file or one of its folders. Unlike Git, Flux thus lets a rule bring back
+/// a file of an ignored folder.
 fn hides(rules: &str, path: &str) -> Option<bool> {
-    let rules = rules.trim_start_matches('\u{feff}').lines().map(str::trim);
-    rules.rev().filter(|rule| !rule.is_empty() && !rule.starts_with('#')).find_map(|rule| {
-        let pattern = rule.trim_start_matches('!').trim_end_matches('/');
-        let prefix = if pattern.contains('/') { "" } else { "**/" };
-        let pattern = format!("{prefix}{}", pattern.trim_start_matches('/'));
-        let patterns = [format!("{pattern}/**"), pattern];
-        patterns
-            .iter()
-            .filter_map(|pattern| glob(pattern))
-            .any(|glob| glob.is_match(path))
-            .then(|| !rule.starts_with('!'))
-    })
+    let folders = path.match_indices('/').map(|(end, _)| (&path[..end], true));
+    let entries = Vec::from_iter(folders.chain([(path, false)]));
+    let matches = |rule: &Pattern| {
+        entries.iter().any(|&(entry, is_folder)| {
+            let name_start = entry.rfind('/').map(|slash| slash + 1);
+            rule.matches_repo_relative_path(
+                entry.into(),
+                name_start,
+                Some(is_folder),
+                Case::Sensitive,
+                Mode::NO_MATCH_SLASH_LITERAL,
+            )
+        })
+    };
+    let rules = gix_ignore::parse(rules.as_bytes(), false).map(|(rule, ..)| rule);
+    rules.filter(matches).last().map(|rule| !rule.is_negative())
 }
 
 #[cfg(test)]
@@ -45,5 +54,19 @@ mod tests {
         let verdicts = ["docs/a.yaml", "apps/web/a.yaml", "apps/web/a.test.yaml"].map(|path| hides(rules, path));
         assert_eq!(verdicts, [Some(true), Some(false), Some(true)]);
         assert_eq!(hides("web/", "apps/a.yaml"), None);
+    }
+
+    #[test]
+    fn rules_have_the_syntax_of_git() {
+        for (rules, path, expected) in [
+            ("a.yaml/", "apps/a.yaml", None),
+            ("apps/", "old/apps/a.yaml", Some(true)),
+            ("*.{yaml,yml}", "a.yaml", None),
+            ("\\#a.yaml", "#a.yaml", Some(true)),
+            ("\u{feff}a.yaml  ", "a.yaml", Some(true)),
+            ("apps/\n!apps/a.yaml", "apps/a.yaml", Some(false)),
+        ] {
+            assert_eq!(hides(rules, path), expected, "{rules}");
+        }
     }
 }

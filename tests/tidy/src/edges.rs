@@ -65,6 +65,8 @@ const PURE_USES: &[&str] = &[
     "ciborium",
     "croner",
     "flate2",
+    // Only its parser and its patterns, which read no file.
+    "gix-ignore",
     "globset",
     "granit-parser",
     "hex",
