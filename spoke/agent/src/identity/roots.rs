@@ -4,8 +4,7 @@
 //! CAs, because the token that it joined with usually stays in its configuration. They are stored as explanatory text
 //! in the PEM, which every release ignores.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use pem::{EncodeConfig, LineEnding, Pem};
 use proto_model::Digest;
 use proto_model::token::JoinToken;
 use rustls_pki_types::CertificateDer;
@@ -13,8 +12,6 @@ use rustls_pki_types::CertificateDer;
 use crate::identity::store::{Enrollment, certificates};
 
 const FORMER: &str = "Former CA: ";
-/// Characters in a line of PEM.
-const LINE_WIDTH: usize = 64;
 
 /// The roots to store with the certificate `chain`, from those that the hub sent with it and those stored `before`.
 pub(crate) fn updated(before: &str, sent: &str, chain: &str) -> String {
@@ -60,9 +57,10 @@ fn has_issued(root: &CertificateDer<'_>, leaf: &CertificateDer<'_>) -> bool {
 }
 
 fn pem(certificate: &CertificateDer<'_>) -> String {
-    let encoded = STANDARD.encode(certificate);
-    let lines: Vec<_> = encoded.as_bytes().chunks(LINE_WIDTH).map(String::from_utf8_lossy).collect();
-    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+    pem::encode_config(
+        &Pem::new("CERTIFICATE", certificate.to_vec()),
+        EncodeConfig::new().set_line_ending(LineEnding::LF),
+    )
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::time::ASN1Time;
 use zeroize::Zeroizing;
 
-use super::signer::{certificate_pem, has_key, is_root, parse, pem};
+use super::signer::{certificate_pem, has_key, is_root, parse, private_key_pem};
 use super::{Authority, SERVER_NAME};
 use crate::identity::{Error, Name};
 
@@ -235,7 +235,7 @@ fn read_key(text: &str) -> Result<(KeyPair, Zeroizing<String>), Unfit> {
         PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
         _ => "PRIVATE KEY",
     };
-    let key_pem = Zeroizing::new(pem(label, der.secret_der()));
+    let key_pem = Zeroizing::new(private_key_pem(label, der.secret_der()));
     Ok((KeyPair::from_pem(&key_pem).map_err(|_| Unfit::UnsupportedKey)?, key_pem))
 }
 

@@ -6,6 +6,7 @@
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{CertificateParams, Issuer, KeyIdMethod, KeyPair, PublicKeyData, SignatureAlgorithm, SigningKey};
 use rustls_pki_types::CertificateDer;
 use time::OffsetDateTime;
@@ -133,10 +134,14 @@ pub(super) fn is_root(certificate: &X509Certificate<'_>) -> bool {
 }
 
 pub(super) fn certificate_pem(certificate: &CertificateDer<'_>) -> String {
-    pem("CERTIFICATE", certificate)
+    pem::encode_config(
+        &Pem::new("CERTIFICATE", certificate.to_vec()),
+        EncodeConfig::new().set_line_ending(LineEnding::LF),
+    )
 }
 
-pub(super) fn pem(label: &str, der: &[u8]) -> String {
+/// The `pem` crate would leave copies of the key in memory.
+pub(super) fn private_key_pem(label: &str, der: &[u8]) -> String {
     let encoded = Zeroizing::new(STANDARD.encode(der));
     // Growing would leave copies of a key behind.
     let mut text = String::with_capacity(2 * (encoded.len() + PEM_LINE_CHARS));

@@ -206,7 +206,7 @@ fn wrong_files_are_refused_without_quoting_them() {
     assert_eq!(refused(&certificates, &certificates), Unfit::NoKey);
     assert_eq!(refused(&certificates, &key.replace('\n', " ")), Unfit::NoKey);
     assert_eq!(refused(&certificates, &key.replace("PRIVATE", "ENCRYPTED PRIVATE")), Unfit::EncryptedKey);
-    assert_eq!(refused(&certificates, &pem("PRIVATE KEY", b"not a key")), Unfit::UnsupportedKey);
+    assert_eq!(refused(&certificates, &private_key_pem("PRIVATE KEY", b"not a key")), Unfit::UnsupportedKey);
     assert_eq!(refused(&certificates, &KeyPair::generate().unwrap().serialize_pem()), Unfit::KeyMismatch);
     assert_eq!(refused(&certificates, &root.key().serialize_pem()), Unfit::Root("CN=Acme Root".into()));
 }
