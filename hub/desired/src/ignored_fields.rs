@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::{Identity, ObjectPolicy, Settings};
+use proto_model::{Identity, ObjectPolicy, Settings, json_pointer};
 use serde_json::Value as Json;
 
 /// The JSON pointers that an update does not write. The empty one stands for the whole object.
@@ -28,7 +28,7 @@ pub fn updated(before: &Json, after: &Json, pointers: &[&str]) -> Json {
 /// Gives the fields that a pointer matches their earlier values.
 fn restore(value: &mut Json, before: &Json, pointer: &[&str]) {
     let Some((segment, rest)) = pointer.split_first() else { return value.clone_from(before) };
-    let name = segment.replace("~1", "/").replace("~0", "~");
+    let name = json_pointer::key(segment);
     let matches = |key: &str| name == "*" || name == key;
     match value {
         Json::Object(fields) => {

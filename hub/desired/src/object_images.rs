@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use proto_model::difference::MASK;
 use proto_model::hook::Hook;
-use proto_model::{ObjectPolicy, Settings, bind, decrypted, object};
+use proto_model::{ObjectPolicy, Settings, bind, decrypted, json_pointer, object};
 use serde_json::Value as Json;
 
 use crate::limits;
@@ -62,7 +62,7 @@ pub fn scan(manifest: &Json, settings: &Settings) -> Found {
         || (bind::is_flux(&settings.binds) && bind::disables_substitution(manifest));
     let hidden = decrypted::hidden_pointers(manifest, &Json::Null);
     let mut walk = Walk { found: Found::default(), hidden, ignored, is_unbound: !is_excluded };
-    if !walk.is_hidden(&decrypted::child("/metadata/labels", CHART_LABEL)) {
+    if !walk.is_hidden(&json_pointer::child("/metadata/labels", CHART_LABEL)) {
         let chart = object::label(manifest, CHART_LABEL).filter(|chart| chart.len() <= limits::VERSION_TEXT_BYTES_MAX);
         walk.found.charts.extend(chart.filter(|chart| is_reference(chart)).map(Arc::<str>::from));
     }
@@ -101,7 +101,7 @@ impl Walk<'_> {
             Json::Object(fields) => {
                 self.found.is_incomplete |= has_image_in_parts(value);
                 for (key, field) in fields.iter().filter(|(key, _)| !SKIPPED_FIELDS.contains(&key.as_str())) {
-                    self.value(&decrypted::child(pointer, key), field);
+                    self.value(&json_pointer::child(pointer, key), field);
                 }
             }
             Json::Array(items) => {

@@ -2,6 +2,7 @@
 
 use hub_desired::limits;
 use hub_desired::source::yaml;
+use proto_model::json_pointer;
 use serde_json::{Map, Value as Json};
 
 pub(crate) type Values = Map<String, Json>;
@@ -67,11 +68,6 @@ pub(crate) fn parse_unterminated(text: &str) -> Option<Values> {
     values.as_object().cloned()
 }
 
-/// Adds a key to a JSON pointer.
-pub(crate) fn step(pointer: &str, key: &str) -> String {
-    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
-}
-
 /// Calls `change` with the JSON pointer of every string, and the string.
 pub(crate) fn visit_strings(value: &mut Json, pointer: &str, change: &mut impl FnMut(&str, &mut Json)) {
     match value {
@@ -83,7 +79,7 @@ pub(crate) fn visit_strings(value: &mut Json, pointer: &str, change: &mut impl F
         }
         Json::Object(map) => {
             for (key, item) in map {
-                visit_strings(item, &step(pointer, key), change);
+                visit_strings(item, &json_pointer::child(pointer, key), change);
             }
         }
         _ => {}
@@ -97,7 +93,7 @@ pub(crate) fn find_key(value: &Json, pointer: &str, part: &str) -> Option<String
             items.iter().enumerate().find_map(|(index, item)| find_key(item, &format!("{pointer}/{index}"), part))
         }
         Json::Object(map) => map.iter().find_map(|(key, item)| {
-            let pointer = step(pointer, key);
+            let pointer = json_pointer::child(pointer, key);
             if key.contains(part) { Some(pointer) } else { find_key(item, &pointer, part) }
         }),
         _ => None,
@@ -134,7 +130,8 @@ pub(crate) fn quote_large_integers(value: &mut Json) -> Option<&'static str> {
 pub(crate) fn until_list(path: &str) -> (String, Option<usize>) {
     let (keys, rest) = path.split_once('[').unwrap_or((path, ""));
     let keys = keys.replace("\\.", "\0");
-    let pointer = keys.split('.').fold(String::new(), |pointer, key| step(&pointer, &key.replace('\0', ".")));
+    let pointer =
+        keys.split('.').fold(String::new(), |pointer, key| json_pointer::child(&pointer, &key.replace('\0', ".")));
     (pointer, rest.split_once(']').and_then(|(index, _)| index.parse().ok()))
 }
 

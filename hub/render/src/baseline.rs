@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hub_desired::desired::RenderInput;
-use proto_model::{Digest, Identity, decrypted, encrypted};
+use proto_model::{Digest, Identity, decrypted, encrypted, json_pointer};
 
 use crate::error::{RenderError, at_file, hold_bundle};
 use crate::rendered::Rendered;
@@ -48,7 +48,7 @@ fn secrets(rendered: &Rendered) -> BTreeMap<Digest, &Identity> {
         let manifest = object.manifest();
         let mut paths = decrypted::paths(&[&manifest]);
         if meta.identity.kind.is("", "Secret") {
-            paths.extend(["data", "stringData", encrypted::FILES_FIELD].map(|field| decrypted::child("", field)));
+            paths.extend(["data", "stringData", encrypted::FILES_FIELD].map(|field| json_pointer::child("", field)));
         }
         let values = paths.iter().flat_map(|path| decrypted::select(&manifest, path));
         found.extend(values.map(|(_, value)| (Digest::of_json(value), &meta.identity)));

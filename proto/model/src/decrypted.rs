@@ -14,6 +14,7 @@ use serde_json::Value as Json;
 
 use crate::difference::{self, Field, MASK};
 use crate::generated;
+use crate::json_pointer::{self, child};
 use crate::object::annotation;
 
 pub use redact::Redactor;
@@ -32,12 +33,6 @@ const CHANGED: &str = "\u{0}changed";
 #[must_use]
 pub fn is_marked(manifest: &Json) -> bool {
     annotation(manifest, ANNOTATION).is_some()
-}
-
-/// Appends a step to a path or JSON pointer.
-#[must_use]
-pub fn child(path: &str, step: &str) -> String {
-    format!("{path}/{}", step.replace('~', "~0").replace('/', "~1"))
 }
 
 /// The path for a JSON pointer. It has no list indexes, because webhooks add and reorder items.
@@ -104,7 +99,7 @@ pub fn marked_paths(manifests: &[&Json]) -> BTreeSet<String> {
 #[must_use]
 pub fn select<'a>(manifest: &'a Json, path: &str) -> Vec<(String, &'a Json)> {
     let mut found = vec![(String::new(), manifest)];
-    for step in path.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")) {
+    for step in json_pointer::keys(path) {
         let mut next = Vec::new();
         for (pointer, value) in found {
             match value {

@@ -23,6 +23,7 @@ pub mod health_check;
 pub mod hook;
 pub mod identity;
 pub mod join;
+pub mod json_pointer;
 pub mod kind_name;
 pub mod limits;
 pub mod live_diff;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value as Json;
 
 use crate::printable::truncate;
-use crate::{Digest, Identity, decrypted, difference, limits};
+use crate::{Digest, Identity, decrypted, difference, json_pointer, limits};
 
 /// Replaces a secret value.
 pub const MASK: &str = "***";
@@ -96,8 +96,7 @@ impl Comparison {
             (Some(Json::Object(live)), Some(Json::Object(bound))) => {
                 let new = bound.keys().filter(|key| !live.contains_key(*key));
                 for key in live.keys().chain(new) {
-                    pointer.push('/');
-                    pointer.push_str(&key.replace('~', "~0").replace('/', "~1"));
+                    json_pointer::push(pointer, key);
                     self.walk(pointer, live.get(key), bound.get(key));
                     pointer.truncate(depth);
                 }

@@ -39,7 +39,7 @@ impl EncryptedFile {
 
 fn substitute(node: &Node, document: usize, pointer: &str, replace: &mut dyn FnMut(&Ciphertext<'_>) -> Node) -> Node {
     let mut child =
-        |step: &str, node| substitute(node, document, &proto_model::decrypted::child(pointer, step), replace);
+        |step: &str, node| substitute(node, document, &proto_model::json_pointer::child(pointer, step), replace);
     match node {
         Node::List(items) => {
             Node::List(items.iter().enumerate().map(|(index, item)| child(&index.to_string(), item)).collect())

@@ -74,6 +74,7 @@ const PURE_USES: &[&str] = &[
     // With its bundled time zone database.
     "jiff",
     "json-patch",
+    "jsonptr",
     "nodejs-semver",
     "regex",
     "roaring",

@@ -1,6 +1,7 @@
 //! Translates an Application's destination, sync policy and ignored differences.
 
 use hub_desired::source::selector::Selector;
+use proto_model::json_pointer;
 use serde_json::json;
 
 use super::clusters::Clusters;
@@ -176,7 +177,7 @@ fn pointer(expression: &str) -> Option<String> {
         if step.is_empty() || step.contains(['"', '\\']) {
             return None;
         }
-        pointer += &format!("/{}", step.replace('~', "~0").replace('/', "~1"));
+        json_pointer::push(&mut pointer, step);
         rest = after.trim_start_matches('?');
     }
     Some(pointer)

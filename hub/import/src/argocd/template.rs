@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use proto_model::json_pointer;
 use serde_json::Value as Json;
 
 use super::go_template;
@@ -34,7 +35,7 @@ impl Failure {
 }
 
 pub(super) fn at<'a>(field: &Field<'a>, pointer: &str) -> Field<'a> {
-    pointer.split('/').skip(1).fold(field.clone(), |field, key| field.key(&key.replace("~1", "/")))
+    json_pointer::keys(pointer).fold(field.clone(), |field, key| field.key(&key))
 }
 
 /// By row and template.
@@ -110,7 +111,7 @@ fn map_templates<'t>(value: &'t Json, pointer: &str, change: &mut dyn FnMut(&str
         Json::Object(map) => {
             let mut filled = Values::new();
             for (key, item) in map {
-                let pointer = format!("{pointer}/{}", key.replace('/', "~1"));
+                let pointer = json_pointer::child(pointer, key);
                 let key = if key.contains("{{") { change(&pointer, key) } else { key.clone() };
                 filled.insert(key, map_templates(item, &pointer, change));
             }

@@ -1,5 +1,6 @@
 //! Fills in the templates in the keys of Helm values. A bundle binds no variable in a key, so the cluster must be known.
 
+use proto_model::json_pointer;
 use serde_json::Value as Json;
 
 use crate::context::{Context, Labels};
@@ -61,7 +62,8 @@ fn rename(value: &mut Json, pointer: &str, name: &dyn Fn(&str) -> Option<String>
         }
         Json::Object(map) => {
             for (key, mut item) in std::mem::take(map) {
-                let (pointer, new) = (values::step(pointer, &key), name(&key).filter(|new| !map.contains_key(new)));
+                let (pointer, new) =
+                    (json_pointer::child(pointer, &key), name(&key).filter(|new| !map.contains_key(new)));
                 rename(&mut item, &pointer, name, open);
                 open.extend(new.is_none().then_some(pointer));
                 map.insert(new.unwrap_or(key), item);

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use proto_model::json_pointer;
 use serde_json::{Value as Json, json};
 
 use super::Applied;
@@ -17,7 +18,7 @@ use crate::context::Context;
 use crate::finding::{Cause, Finding, Level};
 use crate::object::{Document, Object};
 use crate::unit::{Supply, Unit};
-use crate::values::{Values, step};
+use crate::values::Values;
 
 const PATCH_END: &str = "# If a test fails after an edit of the manifest, change or remove its two operations.\n";
 
@@ -129,7 +130,7 @@ impl Substitution {
             }
             Json::Object(map) => {
                 for (mut key, mut item) in std::mem::take(map) {
-                    self.visit(object, &mut item, &step(pointer, &key), sites);
+                    self.visit(object, &mut item, &json_pointer::child(pointer, &key), sites);
                     if has_reference(&key) {
                         let site = self.site(pointer, &key, true);
                         key = site.value.as_str().unwrap_or(&site.text).to_owned();
@@ -251,7 +252,9 @@ impl Site {
             return Ok(typed.map(|reference| replace(reference.into())));
         }
         if self.is_key {
-            return Ok(Some(json!({"op": "move", "from": step(pointer, original), "path": step(pointer, text)})));
+            return Ok(Some(
+                json!({"op": "move", "from": json_pointer::child(pointer, original), "path": json_pointer::child(pointer, text)}),
+            ));
         }
         if is_same {
             return Ok(None);

@@ -5,6 +5,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto_model::json_pointer;
 use serde_json::Value as Json;
 
 use super::own_paths::patch_files;
@@ -109,7 +110,7 @@ fn inputs(unit: &Unit, shared_values: &BTreeMap<String, String>, reported: &[&St
     let mut inputs = Vec::new();
     let mut add = |place: String, text: &str| inputs.push(Input { place, text: text.to_owned() });
     visit_scalars(&mut unit.values.clone().into(), "", &mut |pointer, scalar| {
-        let keys = pointer.replace("~1", "/");
+        let keys: String = json_pointer::keys(pointer).map(|key| format!("/{key}")).collect();
         add(format!("the Helm value {keys}"), &format!("{keys} {}", scalar.as_str().unwrap_or_default()));
     });
     for patch in &unit.patches {

@@ -1,13 +1,13 @@
 //! Replaces one cluster's variables, Helm values and values in patches with variables that have no default.
 
 use hub_desired::source::yaml;
+use proto_model::json_pointer;
 use serde_json::Value as Json;
 
 use super::{Comparison, is_version};
 use crate::path_variables;
 use crate::paths::{base_name, parent};
 use crate::unit::Unit;
-use crate::values::step;
 use crate::yaml_text;
 
 /// A key that ends with one of these, in any case, has a version.
@@ -43,7 +43,7 @@ impl Comparison<'_> {
         }
         let others: Vec<Json> = self.others.iter().map(|other| other.values.clone().into()).collect();
         for (key, value) in &mut newcomer.values {
-            visit_scalars(value, &step("", key), &mut |pointer, scalar| {
+            visit_scalars(value, &json_pointer::child("", key), &mut |pointer, scalar| {
                 if others.iter().all(|other| other.pointer(pointer) != Some(scalar)) {
                     self.replace(pointer, scalar, &mut newcomer.unknown_variables);
                 }
@@ -104,7 +104,9 @@ pub(super) fn visit_scalars(value: &mut Json, pointer: &str, visit: &mut impl Fn
                 visit_scalars(item, &format!("{pointer}/{index}"), visit);
             }
         }
-        Json::Object(map) => map.iter_mut().for_each(|(key, item)| visit_scalars(item, &step(pointer, key), visit)),
+        Json::Object(map) => {
+            map.iter_mut().for_each(|(key, item)| visit_scalars(item, &json_pointer::child(pointer, key), visit))
+        }
         _ => visit(pointer, value),
     }
 }

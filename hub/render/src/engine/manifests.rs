@@ -9,7 +9,7 @@ use hub_desired::source::catalog::Defect;
 use hub_desired::source::kind_scope::{self, Scope};
 use hub_desired::source::yaml::{self, Data, Node};
 use proto_model::object::identity;
-use proto_model::{GroupKind, Identity, Object, bind};
+use proto_model::{GroupKind, Identity, Object, bind, json_pointer};
 use serde_json::Value as Json;
 
 use crate::engine::input;
@@ -141,8 +141,7 @@ fn cannot_bind(document: &Manifest, error: &MetaError) -> Defect {
         MetaError::Bind(error) => error.pointer.as_str(),
         MetaError::Object { .. } => "",
     };
-    let steps: Vec<String> =
-        pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
+    let steps: Vec<String> = json_pointer::keys(pointer).collect();
     document.defect(steps.iter().map(String::as_str), error.to_string())
 }
 

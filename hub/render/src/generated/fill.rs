@@ -8,10 +8,10 @@ use std::ops::Range;
 
 use hub_desired::desired::{RenderInput, VariantMeta};
 use proto_model::generated::{self, Certificates, GENERATED, KEEP_DATA, Location};
-use proto_model::{Digest, Object, object};
+use proto_model::{Digest, Object, json_pointer, object};
 use serde_json::{Value as Json, json};
 
-use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, child_pointer, renewal};
+use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, renewal};
 use crate::error::{RenderError, at_file, hold_bundle};
 use crate::manifest::validate::CERTIFICATE_REVISION;
 use crate::rendered::{GeneratedValues, Rendered};
@@ -156,11 +156,11 @@ fn fields(manifest: &Json) -> Vec<Field> {
         match value {
             Json::Object(map) => pending.extend(map.iter().map(|(key, value)| {
                 let name = if key == "stringData" { "data" } else { key };
-                (child_pointer(&pointer, key), child_pointer(&place, name), value)
+                (json_pointer::child(&pointer, key), json_pointer::child(&place, name), value)
             })),
             Json::Array(items) => pending.extend(items.iter().enumerate().map(|(index, item)| {
                 let name = item["name"].as_str().filter(|name| !name.contains(VALUE));
-                (format!("{pointer}/{index}"), child_pointer(&place, name.unwrap_or(&index.to_string())), item)
+                (format!("{pointer}/{index}"), json_pointer::child(&place, name.unwrap_or(&index.to_string())), item)
             })),
             Json::String(stored) => {
                 let text = Text::read(kind(manifest), &pointer, stored);

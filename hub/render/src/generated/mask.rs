@@ -11,12 +11,12 @@
 
 use hub_desired::source::catalog::Defect;
 use hub_desired::source::yaml::{Data, Node};
-use proto_model::ObjectPolicy;
 use proto_model::generated::{Certificates, GENERATED, TEMPLATE};
 use proto_model::hook::Hook;
+use proto_model::{ObjectPolicy, json_pointer};
 use serde_json::Value as Json;
 
-use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, child_pointer};
+use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE};
 use crate::manifest::document::Manifest;
 use crate::manifest::hooks;
 use crate::rendered::GeneratedValues;
@@ -125,7 +125,9 @@ fn differing(pointer: String, first: &Json, second: &Json, found: &mut Vec<Strin
     match (first, second) {
         _ if first == second => {}
         (Json::Object(a), Json::Object(b)) if a.keys().eq(b.keys()) => {
-            a.iter().zip(b.values()).for_each(|((key, a), b)| differing(child_pointer(&pointer, key), a, b, found));
+            a.iter()
+                .zip(b.values())
+                .for_each(|((key, a), b)| differing(json_pointer::child(&pointer, key), a, b, found));
         }
         (Json::Array(a), Json::Array(b)) if a.len() == b.len() => {
             a.iter()
@@ -232,7 +234,7 @@ fn node_at<'a>(root: &'a mut Node, pointer: &str) -> Option<&'a mut Node> {
     pointer.split('/').skip(1).try_fold(root, |node, step| match &mut node.data {
         Data::List(items) => items.get_mut(step.parse::<usize>().ok()?),
         Data::Map(entries) => {
-            let name = step.replace("~1", "/").replace("~0", "~");
+            let name = json_pointer::key(step);
             entries.iter_mut().find(|(key, _)| key.text == name).map(|(_, value)| value)
         }
         _ => None,

@@ -59,7 +59,3 @@ impl Text {
         if self.is_base64 { STANDARD.encode(plain) } else { plain }
     }
 }
-
-pub(crate) fn child_pointer(pointer: &str, key: &str) -> String {
-    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
-}

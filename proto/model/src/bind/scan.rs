@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;
 
 use super::{Budget, Problem, escapes_dollars, is_flux, kind_of};
+use crate::json_pointer;
 use crate::variant::Binds;
 
 /// The name by which a bundle lists `cluster.name` and `cluster.labels.x`.
@@ -138,14 +139,7 @@ impl Walk<'_> {
 
     fn member(&mut self, key: &str, value: &Json) -> Result<(), (String, Problem)> {
         let length = self.pointer.len();
-        self.pointer.push('/');
-        for character in key.chars() {
-            match character {
-                '~' => self.pointer.push_str("~0"),
-                '/' => self.pointer.push_str("~1"),
-                other => self.pointer.push(other),
-            }
-        }
+        json_pointer::push(&mut self.pointer, key);
         self.value(value)?;
         self.pointer.truncate(length);
         Ok(())

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::Identity;
 use proto_model::variant::Ignore;
+use proto_model::{Identity, json_pointer};
 use serde_json::Value as Json;
 
 use crate::object::ignore::{self, REPLICAS};
@@ -178,7 +178,7 @@ pub(crate) fn maintained_annotations(manifest: &Json) -> Vec<String> {
     ];
     let keys = manifest["metadata"]["annotations"].as_object().into_iter().flat_map(serde_json::Map::keys);
     let maintained = keys.filter(|key| PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
-    maintained.map(|key| format!("/metadata/annotations/{}", key.replace('/', "~1"))).collect()
+    maintained.map(|key| json_pointer::child("/metadata/annotations", key)).collect()
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::Identity;
 use proto_model::variant::Ignore;
+use proto_model::{Identity, json_pointer};
 use serde_json::Value as Json;
 
 use crate::object::managed_fields::{Entry, entries, item_index};
@@ -85,8 +85,7 @@ fn owned_part(fields: &Json, value: &Json) -> Json {
 /// Expands a pointer to the manifest fields that it matches.
 pub(crate) fn paths(manifest: &Json, pointer: &str) -> Vec<Path> {
     let mut found = vec![(Path::new(), manifest)];
-    for segment in pointer.split('/').skip(1) {
-        let name = segment.replace("~1", "/").replace("~0", "~");
+    for name in json_pointer::keys(pointer) {
         let mut next = Vec::new();
         for (path, value) in found {
             let with = |segment| path.iter().cloned().chain([segment]).collect::<Path>();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use proto_model::json_pointer;
 use serde_json::{Map, Value as Json};
 
 use crate::object::ignore::{Path, Segment, remove};
@@ -85,7 +86,7 @@ pub(crate) fn get_path<'a>(value: &'a Json, path: &Path) -> Option<&'a Json> {
 /// Formats a path as a JSON pointer.
 pub(crate) fn pointer(path: &Path) -> String {
     let segment = |segment: &Segment| match segment {
-        Segment::Key(key) => format!("/{}", key.replace('~', "~0").replace('/', "~1")),
+        Segment::Key(key) => json_pointer::child("", key),
         Segment::Index(at) => format!("/{at}"),
     };
     path.iter().map(segment).collect()

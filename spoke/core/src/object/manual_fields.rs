@@ -2,7 +2,7 @@
 //!
 //! Controllers have their own field managers, and fields from mutating webhooks have none, so neither counts.
 
-use proto_model::annotations;
+use proto_model::{annotations, json_pointer};
 use serde_json::Value as Json;
 
 use crate::limits;
@@ -73,7 +73,7 @@ fn is_exempt(path: &[String]) -> bool {
 pub(crate) fn is_covered(path: &[String], pointer: &str) -> bool {
     pointer.split('/').skip(1).zip(path).all(|(segment, step)| match step.strip_prefix("f:") {
         _ if segment == "*" => true,
-        Some(name) => name == segment.replace("~1", "/").replace("~0", "~"),
+        Some(name) => name == json_pointer::key(segment),
         None => segment.parse::<usize>().is_ok(),
     })
 }

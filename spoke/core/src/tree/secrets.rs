@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use proto_model::decrypted::{self, Redactor};
 use proto_model::difference::MASK;
+use proto_model::json_pointer;
 use serde_json::Value as Json;
 
 use super::reader;
@@ -53,7 +54,7 @@ impl Secrets {
         if object["apiVersion"] == "v1" && object["kind"] == "Secret" {
             for map in ["/data", "/stringData", "/metadata/annotations"] {
                 let keys = object.pointer(map).and_then(Json::as_object).into_iter().flat_map(|fields| fields.keys());
-                marks.extend(keys.map(|key| decrypted::child(map, key)));
+                marks.extend(keys.map(|key| json_pointer::child(map, key)));
             }
         }
         let (secrets, mut public) = (Self::default().with(object, marks), BTreeSet::new());
@@ -109,7 +110,7 @@ impl Secrets {
     fn is_unvouched(&self, pointer: &str, text: &str) -> bool {
         let steps: Vec<&str> = pointer.rsplit('/').take(3).collect();
         let is_free_text = match steps[..] {
-            [key, "annotations", ..] => !BOOKKEEPING.iter().any(|start| key.replace("~1", "/").starts_with(start)),
+            [key, "annotations", ..] => !BOOKKEEPING.iter().any(|start| json_pointer::key(key).starts_with(start)),
             ["value", _, "env" | "httpHeaders"] | [_, "args" | "command", ..] | ["path", "httpGet", ..] => true,
             _ => false,
         };
@@ -185,7 +186,7 @@ impl Secrets {
 fn is_copy(pointer: &str, text: &str) -> bool {
     let Some((_, key)) = pointer.split_once("/metadata/annotations/") else { return false };
     let has_manifest = text.starts_with('{') && ["\"apiVersion\"", "\"spec\""].iter().any(|field| text.contains(field));
-    has_manifest || COPIES.iter().any(|part| key.replace("~1", "/").contains(part))
+    has_manifest || COPIES.iter().any(|part| json_pointer::key(key).contains(part))
 }
 
 fn without_output(message: &str) -> String {
@@ -217,7 +218,7 @@ fn visit(value: &Json, pointer: &str, found: &mut dyn FnMut(&str, &str)) {
             items.iter().enumerate().for_each(|(index, item)| visit(item, &format!("{pointer}/{index}"), found));
         }
         Json::Object(fields) => {
-            fields.iter().for_each(|(key, field)| visit(field, &decrypted::child(pointer, key), found));
+            fields.iter().for_each(|(key, field)| visit(field, &json_pointer::child(pointer, key), found));
         }
         _ => {}
     }

@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::desired::{RenderInput, VariantMeta};
-use proto_model::decrypted::{ANNOTATION, ANY_ITEM, child};
+use proto_model::decrypted::{ANNOTATION, ANY_ITEM};
+use proto_model::json_pointer::child;
 use proto_model::{Identity, Object};
 use serde_json::{Value as Json, json};
 

@@ -4,7 +4,7 @@
 use hub_desired::desired::{ASSUMED_PREFIX, Helm, RenderInput, Values};
 use hub_desired::source::catalog::Defect;
 use hub_desired::source::yaml;
-use proto_model::Value;
+use proto_model::{Value, json_pointer};
 use serde_json::Value as Json;
 
 use super::chart::Chart;
@@ -75,7 +75,7 @@ impl Binder<'_> {
     fn document(&mut self, written: &Json, locate: Locate<'_>) -> Result<Json, Defect> {
         let mut bound = self.early.json(written).map_err(|reason| {
             let pointer = reason.split(": ").next().unwrap_or_default();
-            let steps = pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~"));
+            let steps = json_pointer::keys(pointer);
             locate(&Vec::from_iter(steps), reason)
         })?;
         self.keep_types(written, &mut bound, &mut Vec::new(), locate)?;

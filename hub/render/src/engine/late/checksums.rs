@@ -10,12 +10,12 @@ use hub_desired::desired::{LateValues, RenderInput, listed_name};
 use hub_desired::source::catalog::Defect;
 use hub_desired::source::yaml::{Data, Node};
 use proto_model::generated::GENERATED;
-use proto_model::{Settings, bind};
+use proto_model::{Settings, bind, json_pointer};
 use serde_json::Value as Json;
 
 use super::compare::Difference;
 use crate::error::at_file;
-use crate::generated::{CHECKSUM, child_pointer};
+use crate::generated::CHECKSUM;
 use crate::late_cache::{Field, Shared};
 use crate::manifest::document::Manifest;
 use crate::manifest::hooks;
@@ -129,7 +129,7 @@ fn visit(node: &mut Node, pointer: String, each: &mut dyn FnMut(String, &mut Str
             items.iter_mut().enumerate().for_each(|(at, item)| visit(item, format!("{pointer}/{at}"), each))
         }
         Data::Map(entries) => {
-            entries.iter_mut().for_each(|(key, item)| visit(item, child_pointer(&pointer, &key.text), each))
+            entries.iter_mut().for_each(|(key, item)| visit(item, json_pointer::child(&pointer, &key.text), each))
         }
         _ => {}
     }

@@ -9,12 +9,12 @@ use hub_desired::desired::{Engine, RenderInput};
 use hub_desired::source::catalog::Defect;
 use proto_model::bind::{self, BindError, Form};
 use proto_model::hook::Hook;
-use proto_model::{Value, Variables};
+use proto_model::{Value, Variables, json_pointer};
 use serde_json::Value as Json;
 
 use super::placeholders::decode;
 use crate::error::at_file;
-use crate::generated::{CHECKSUM, child_pointer};
+use crate::generated::CHECKSUM;
 use crate::late_cache::Field;
 use crate::manifest::document::Manifest;
 use crate::manifest::hooks;
@@ -200,9 +200,9 @@ impl Walk<'_> {
             (Json::Object(own), Json::Object(real)) => {
                 let extra = real.keys().find(|key| !own.contains_key(*key));
                 let unmatched = extra.or_else(|| own.keys().find(|key| !real.contains_key(*key)));
-                self.found.extend(unmatched.map(|key| (child_pointer(&pointer, key), Change::Presence)));
+                self.found.extend(unmatched.map(|key| (json_pointer::child(&pointer, key), Change::Presence)));
                 for (key, own, real) in own.iter().filter_map(|(key, own)| Some((key, own, real.get(key)?))) {
-                    self.compare(child_pointer(&pointer, key), own, real);
+                    self.compare(json_pointer::child(&pointer, key), own, real);
                 }
             }
             (Json::Array(own), Json::Array(real)) if own.len() == real.len() => {

@@ -6,7 +6,7 @@ use hub_desired::desired::{PairContent, layers};
 use hub_desired::source::selector::Index;
 use proto_model::difference::MASK;
 use proto_model::generated::GENERATED;
-use proto_model::{Identity, Settings, Variables, apply_order, decrypted, object};
+use proto_model::{Identity, Settings, Variables, apply_order, decrypted, json_pointer, object};
 use serde_json::Value as Json;
 
 use super::{contents, identity_in_namespace};
@@ -154,7 +154,7 @@ fn find_masks(value: &Json, path: &str, places: &mut BTreeSet<String>) {
         Json::String(text) if text.contains(MASK) => places.extend([path.to_owned()]),
         Json::Array(items) => items.iter().for_each(|item| find_masks(item, path, places)),
         Json::Object(fields) => {
-            fields.iter().for_each(|(key, field)| find_masks(field, &decrypted::child(path, key), places));
+            fields.iter().for_each(|(key, field)| find_masks(field, &json_pointer::child(path, key), places));
         }
         _ => {}
     }

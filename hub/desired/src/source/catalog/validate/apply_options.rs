@@ -1,6 +1,6 @@
 //! Validates a bundle's apply options: `ignore`, `serviceAccount`, `takeOverHelmRelease` and `replaces`.
 
-use proto_model::name;
+use proto_model::{json_pointer, name};
 
 use super::Findings;
 use crate::limits;
@@ -78,7 +78,7 @@ fn check_pointer(pointer: &str) -> Result<(), String> {
     if steps.contains(&"") {
         return error("has an empty segment; write it like /spec/replicas");
     }
-    if steps.iter().any(|step| step.replace("~0", "").replace("~1", "").contains('~')) {
+    if !steps.iter().all(|step| json_pointer::is_valid_step(step)) {
         return error("has a ~ that is neither ~0 (for ~) nor ~1 (for /)");
     }
     let covers = |identity_field: &&&[&str]| {
