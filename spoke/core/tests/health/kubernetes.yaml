@@ -296,6 +296,13 @@ metadata: {name: web, namespace: shop}
 spec: {type: LoadBalancer, clusterIP: 10.0.0.7}
 status: {loadBalancer: {ingress: [{hostname: x.elb.amazonaws.com}]}}
 ---
+# Healthy: load balancer with an external IP, as on bare metal
+apiVersion: v1
+kind: Service
+metadata: {name: web, namespace: shop}
+spec: {type: LoadBalancer, clusterIP: 10.0.0.7, externalIPs: [192.0.2.10]}
+status: {loadBalancer: {}}
+---
 # Healthy: ingress, regardless of its controller
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -287,10 +287,8 @@ fn volume(object: &Json) -> Assessment {
 }
 
 fn service(object: &Json) -> Assessment {
-    let has_address = object
-        .pointer("/status/loadBalancer/ingress")
-        .and_then(Json::as_array)
-        .is_some_and(|addresses| !addresses.is_empty());
+    let has_address =
+        ["/status/loadBalancer/ingress/0", "/spec/externalIPs/0"].iter().any(|first| object.pointer(first).is_some());
     if text(object, "/spec/type") == "LoadBalancer" && !has_address {
         return Assessment::progressing("waiting for a load balancer address");
     }

@@ -35,7 +35,7 @@ const BUILT_IN: &[[&str; 4]] = &[
     ["Job.batch", "condition Complete is True", "condition Failed is True", "`spec.suspend`"],
     ["PersistentVolumeClaim", "phase Bound, or its storage class waits for the first consumer", "phase Lost", ""],
     ["PersistentVolume", "any other phase", "phase Failed", ""],
-    ["Service", "immediately; type LoadBalancer needs an address", "", ""],
+    ["Service", "immediately; type LoadBalancer needs an address in its status or in `externalIPs`", "", ""],
     [
         "CustomResourceDefinition.apiextensions.k8s.io",
         "condition Established is True",
