@@ -1,9 +1,10 @@
 //! Says where the workloads of a custom resource or CronJob are, and how to recognize them.
 //!
 //! Owner references lead from a workload to its resource. A kind that links them in another way is a row of [`HELM_RELEASES`].
+//! They are not followed to a kind that [judges its own workloads](judges_its_workloads).
 
 use proto_model::decrypted::Redactor;
-use proto_model::{Identity, object};
+use proto_model::{GroupKind, Identity, object};
 use serde_json::Value as Json;
 
 use super::health::{self, Checks};
@@ -26,10 +27,11 @@ pub struct WorkloadOwner {
 }
 
 impl WorkloadOwner {
-    /// `None` for other built-in kinds, for kinds without a controller, and if a custom check decides the health.
+    /// `None` for other built-in kinds, for kinds without a controller, and if a custom check or the controller has the last word.
     pub(crate) fn of(identity: &Identity, object: Option<&Json>, checks: &Checks) -> Option<Self> {
         let kind = &identity.kind;
-        let is_custom = !health::is_built_in(&kind.group) && health::depth(kind) == Depth::Whole;
+        let is_custom =
+            !health::is_built_in(&kind.group) && health::depth(kind) == Depth::Whole && !judges_its_workloads(kind);
         if !is_custom && !is_cron_job(identity) || object.is_some_and(|object| checks.decides(kind, object)) {
             return None;
         }
@@ -54,6 +56,11 @@ impl WorkloadOwner {
         self.helm_release.is_some()
             && object::annotation(workload, HELM_RELEASE_ANNOTATION) == self.helm_release.as_deref()
     }
+}
+
+/// Whether a kind runs workloads that are allowed to fail, as with a dry-run metric or a retried step. Its status has the result.
+pub(crate) fn judges_its_workloads(kind: &GroupKind) -> bool {
+    kind.group == "argoproj.io" && matches!(kind.kind.as_str(), "AnalysisRun" | "Experiment" | "Workflow")
 }
 
 pub(crate) fn is_cron_job(identity: &Identity) -> bool {

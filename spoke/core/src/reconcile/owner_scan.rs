@@ -24,7 +24,7 @@ use crate::limits;
 use crate::object::diff::LiveSummary;
 use crate::object::health::is_built_in;
 use crate::object::pod::Pod;
-use crate::object::workload_owner::{WorkloadOwner, is_cron_job};
+use crate::object::workload_owner::{WorkloadOwner, is_cron_job, judges_its_workloads};
 use crate::port::{Kind, Op, Outcome, PageQuery, Reason};
 
 /// CronJobs come before the Jobs that they own.
@@ -280,8 +280,10 @@ impl OwnerScan {
             return Search::None;
         }
         for owner in owners {
-            let is_custom = !is_built_in(&GroupKind::of(&owner.api_version, &owner.kind).group);
+            let kind = GroupKind::of(&owner.api_version, &owner.kind);
+            let is_custom = !is_built_in(&kind.group);
             let found = match self.ancestry.get(&owner.uid) {
+                _ if judges_its_workloads(&kind) => Search::None,
                 Some(next) => self.search(next, depth - 1),
                 None if is_custom && self.ancestry.len() < limits::OWNER_READS_MAX => Search::Unread(owner.clone()),
                 None => Search::None,

@@ -38,6 +38,29 @@ impl Shop {
         self.pods(&name, containers)
     }
 
+    /// Creates a custom resource that `main` owns.
+    fn put_child(&mut self, api_version: &str, kind: &str, name: &str) -> &mut Self {
+        let metadata = json!({"name": name, "namespace": "shop", "ownerReferences": self.reference("main")});
+        self.world.put(json!({"apiVersion": api_version, "kind": kind, "metadata": metadata}));
+        self
+    }
+
+    fn put_failed_job(&mut self, name: &str, owner: &str) -> &mut Self {
+        let metadata = json!({"name": name, "namespace": "shop", "ownerReferences": self.reference(owner),
+            "creationTimestamp": proto_model::time::utc(self.now() * 1_000)});
+        let status = json!({"conditions": [{"type": "Failed", "status": "True"}]});
+        self.world.put(json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "status": status}));
+        self
+    }
+
+    /// Creates or replaces the Pod `node-0`.
+    fn put_pod(&mut self, owner: &str, uid: &str, container: Json) -> &mut Self {
+        let mut pod = pod("node-0", "", self.now(), container);
+        (pod["metadata"]["uid"], pod["metadata"]["ownerReferences"]) = (uid.into(), self.reference(owner));
+        self.world.put(pod);
+        self
+    }
+
     fn lists_in(&mut self, secs: u64) -> usize {
         self.world.log();
         self.after(secs).world.log().iter().filter(|line| line.starts_with("list ")).count()
@@ -97,18 +120,10 @@ fn workloads_of_other_owners_do_not_count() {
 #[test]
 fn pods_count_behind_another_resource_and_without_a_workload() {
     let mut shop = Shop::new(&cache(1));
-    let mut set = resource("example.com/v1", "PodSet", json!({}));
-    set["metadata"] = json!({"name": "set", "namespace": "shop", "ownerReferences": shop.reference("main")});
-    shop.world.put(set);
-    let put_pod = |shop: &mut Shop, uid: &str, container| {
-        let mut pod = pod("node-0", "", shop.now(), container);
-        (pod["metadata"]["uid"], pod["metadata"]["ownerReferences"]) = (uid.into(), shop.reference("set"));
-        shop.world.put(pod);
-    };
-    put_pod(&mut shop, "first", ready());
+    shop.put_child("example.com/v1", "PodSet", "set").put_pod("set", "first", ready());
     shop.after(60).release(&cache(2)).after(10).is(Passing, "");
     let crashing = crash_loop(3, shop.now());
-    put_pod(&mut shop, "second", crashing);
+    shop.put_pod("set", "second", crashing);
     shop.after(20).is_crashing("Pod node-0");
     assert_eq!(shop.world.log().iter().filter(|line| line.starts_with("get PodSet")).count(), 1);
 }
@@ -116,16 +131,38 @@ fn pods_count_behind_another_resource_and_without_a_workload() {
 #[test]
 fn operators_new_job_fails_the_release_until_it_is_deleted() {
     let mut shop = installed("Deployment");
-    let put_failed_job = |shop: &mut Shop, name: &str| {
-        let metadata = json!({"name": name, "namespace": "shop", "ownerReferences": shop.reference("main"),
-            "creationTimestamp": proto_model::time::utc(shop.now() * 1_000)});
-        let status = json!({"conditions": [{"type": "Failed", "status": "True"}]});
-        shop.world.put(json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "status": status}));
-    };
-    put_failed_job(shop.release(&cache(2)).after(1), "migrate");
+    shop.release(&cache(2)).after(1).put_failed_job("migrate", "main");
     shop.after(20).is(Failing, "its Job migrate has failed");
     shop.world.objects.retain(|identity, _| identity.name != "migrate");
     shop.after(20).is(Passing, "");
+}
+
+#[test]
+fn job_of_an_analysis_is_left_to_argo_rollouts() {
+    let rollout = |version: u32| [resource("argoproj.io/v1alpha1", "Rollout", json!({"version": version}))];
+    let promoted = json!({"observedGeneration": "9", "phase": "Healthy", "currentPodHash": "a", "stableRS": "a",
+        "replicas": 1, "updatedReplicas": 1, "availableReplicas": 1});
+    for (kind, verdict) in [("AnalysisRun", Passing), ("Experiment", Passing), ("Migration", Failing)] {
+        let mut shop = Shop::new(&rollout(1));
+        shop.world.set_status("main", promoted.clone());
+        shop.release(&rollout(2))
+            .after(1)
+            .put_child("argoproj.io/v1alpha1", kind, "run")
+            .put_failed_job("smoke", "run");
+        shop.world.set_status("main", promoted.clone());
+        shop.after(120).is(verdict, "");
+    }
+}
+
+#[test]
+fn workflow_has_the_last_word_on_its_jobs() {
+    let workflow = |version: u32| [resource("argoproj.io/v1alpha1", "Workflow", json!({"version": version}))];
+    for (phase, verdict) in [("Succeeded", Passing), ("Failed", Failing)] {
+        let mut shop = Shop::new(&workflow(1));
+        shop.release(&workflow(2)).after(1).put_failed_job("optional-step", "main");
+        shop.world.set_status("main", json!({"phase": phase}));
+        shop.after(120).is(verdict, "");
+    }
 }
 
 #[test]
