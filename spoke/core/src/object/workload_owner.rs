@@ -1,7 +1,7 @@
 //! Says where the workloads of a custom resource or CronJob are, and how to recognize them.
 //!
-//! Owner references lead from a workload to its resource. A kind that links them in another way is a row of [`HELM_RELEASES`].
-//! They are not followed to a kind that [judges its own workloads](judges_its_workloads).
+//! Owner references lead from a workload to its resource. A kind that links them in another way is a row of [`HELM_RELEASES`]
+//! or [`OWNER_LABELS`]. They are not followed to a kind that [judges its own workloads](judges_its_workloads).
 
 use proto_model::decrypted::Redactor;
 use proto_model::{GroupKind, Identity, object};
@@ -16,6 +16,10 @@ const HELM_RELEASE_ANNOTATION: &str = "meta.helm.sh/release-name";
 /// them out of its namespace. Without such a field, they can be in any namespace.
 const HELM_RELEASES: [(&str, &str, Option<&str>); 2] =
     [("helm.cattle.io", "HelmChart", Some("/spec/targetNamespace")), ("helm.cattle.io", "HelmChartConfig", None)];
+
+/// The group and kind of each resource that names its owner in a label, that label, and the owner's kind in the same group.
+const OWNER_LABELS: [(&str, &str, &str, &str); 1] =
+    [("kafka.strimzi.io", "KafkaNodePool", "strimzi.io/cluster", "Kafka")];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkloadOwner {
@@ -56,6 +60,14 @@ impl WorkloadOwner {
         self.helm_release.is_some()
             && object::annotation(workload, HELM_RELEASE_ANNOTATION) == self.helm_release.as_deref()
     }
+}
+
+/// The resource that an object belongs to, although no owner reference says so.
+pub(crate) fn owner_by_label(resource: &Json) -> Option<Identity> {
+    let Identity { kind, namespace, .. } = object::identity(resource).ok()?;
+    let (_, _, label, owner) = OWNER_LABELS.iter().find(|(group, name, ..)| kind.is(group, name))?;
+    let name = object::label(resource, label)?.to_owned();
+    Some(Identity { kind: GroupKind { kind: (*owner).to_owned(), ..kind }, namespace, name })
 }
 
 /// Whether a kind runs workloads that are allowed to fail, as with a dry-run metric or a retried step. Its status has the result.

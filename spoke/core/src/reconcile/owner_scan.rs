@@ -5,7 +5,7 @@
 //! | listed | its owner | result |
 //! |---|---|---|
 //! | Deployment `events-exporter` | `Kafka/events` | a workload |
-//! | Pods `events-0` and `events-1` | `StrimziPodSet/events`, which is read once and names `Kafka/events` | one workload |
+//! | Pods `events-0` and `events-1` | `StrimziPodSet/events`, which names a KafkaNodePool with the label of `Kafka/events`; both are read once | one workload |
 //! | Pod `events-exporter-6f6` | a ReplicaSet | left to its Deployment |
 //!
 //! A page is summarized before the next is requested.
@@ -24,7 +24,7 @@ use crate::limits;
 use crate::object::diff::LiveSummary;
 use crate::object::health::is_built_in;
 use crate::object::pod::Pod;
-use crate::object::workload_owner::{WorkloadOwner, is_cron_job, judges_its_workloads};
+use crate::object::workload_owner::{WorkloadOwner, is_cron_job, judges_its_workloads, owner_by_label};
 use crate::port::{Kind, Op, Outcome, PageQuery, Reason};
 
 /// CronJobs come before the Jobs that they own.
@@ -50,8 +50,24 @@ pub(super) struct OwnerReference {
     uid: String,
 }
 
-/// The owner references of the objects between a resource and its workloads, by uid.
-pub(super) type Ancestry = BTreeMap<String, Vec<OwnerReference>>;
+#[derive(Debug, Default)]
+pub(super) struct Owners {
+    references: Vec<OwnerReference>,
+    by_label: Option<Identity>,
+}
+
+impl Owners {
+    fn of(object: &Json) -> Self {
+        Self { references: references(object), by_label: None }
+    }
+
+    fn include(&self, root: &Root) -> bool {
+        self.references.iter().any(|owner| owner.uid == root.uid) || self.by_label.as_ref() == Some(&root.identity)
+    }
+}
+
+/// The owners of the objects between a resource and its workloads, by uid.
+pub(super) type Ancestry = BTreeMap<String, Owners>;
 
 /// One of the resources that a scan is for, with its results so far.
 #[derive(Debug)]
@@ -195,7 +211,8 @@ impl OwnerScan {
             },
         };
         if let Some(owner) = asked {
-            self.ancestry.insert(owner.uid, items.first().map(references).unwrap_or_default());
+            let owners = items.first().map(|object| Owners { by_label: owner_by_label(object), ..Owners::of(object) });
+            self.ancestry.insert(owner.uid, owners.unwrap_or_default());
         } else if self.kinds.is_empty() {
             let root = self.roots.iter_mut().find(|root| root.found.jobs.unseen_job().is_some());
             root.into_iter().for_each(|root| root.found.jobs.add_events_of_unseen_job(&items));
@@ -215,7 +232,7 @@ impl OwnerScan {
 
     /// Returns the owner that must be read first, if there is one.
     fn add(&mut self, kind: &GroupKind, object: &Json) -> Option<OwnerReference> {
-        let (uid, owners) = (metadata(object, "uid"), references(object));
+        let (uid, owners) = (metadata(object, "uid"), Owners::of(object));
         if kind.kind == "Event" {
             self.add_warning(object);
             return None;
@@ -226,7 +243,7 @@ impl OwnerScan {
                 // The watch of a CronJob has only its metadata, and an Event may quote its template.
                 root.owner.redactor = Redactor::of(object);
             }
-            if owners.is_empty() {
+            if owners.references.is_empty() {
                 self.independent_cron_jobs.insert(metadata(object, "name").to_owned());
             } else {
                 self.ancestry.insert(uid.to_owned(), owners);
@@ -236,7 +253,7 @@ impl OwnerScan {
         if kind.kind == "Job" {
             self.job_uids.insert(uid.to_owned());
         }
-        if kind.group == "apps" && owners.is_empty() {
+        if kind.group == "apps" && owners.references.is_empty() {
             let installers = self.roots.iter_mut().filter(|root| root.owner.has_installed(object));
             installers.for_each(|root| root.add(kind, object));
             return None;
@@ -252,7 +269,7 @@ impl OwnerScan {
     fn add_warning(&mut self, event: &Json) {
         let Ok(subject) = OwnerReference::deserialize(&event["involvedObject"]) else { return };
         if event["reason"] == "FailedCreate" {
-            let search = self.search(std::slice::from_ref(&subject), limits::OWNER_DEPTH_MAX);
+            let search = self.search(&Owners { references: vec![subject], by_label: None }, limits::OWNER_DEPTH_MAX);
             for (index, root) in self.roots.iter_mut().enumerate() {
                 let is_about_owner = matches!(search, Search::Root(found) if found == index);
                 root.found.jobs.add_refusal(event, is_about_owner, root.owner.redactor.as_ref());
@@ -271,15 +288,14 @@ impl OwnerScan {
         subject.kind == "Job" && knows_all_jobs && !self.job_uids.contains(&subject.uid) && !is_scheduled
     }
 
-    fn search(&self, owners: &[OwnerReference], depth: usize) -> Search {
-        let is_root = |root: &Root| owners.iter().any(|owner| owner.uid == root.uid);
-        if let Some(index) = self.roots.iter().position(is_root) {
+    fn search(&self, owners: &Owners, depth: usize) -> Search {
+        if let Some(index) = self.roots.iter().position(|root| owners.include(root)) {
             return Search::Root(index);
         }
         if depth == 0 || self.roots.iter().all(|root| is_cron_job(&root.identity)) {
             return Search::None;
         }
-        for owner in owners {
+        for owner in &owners.references {
             let kind = GroupKind::of(&owner.api_version, &owner.kind);
             let is_custom = !is_built_in(&kind.group);
             let found = match self.ancestry.get(&owner.uid) {

@@ -129,6 +129,24 @@ fn pods_count_behind_another_resource_and_without_a_workload() {
 }
 
 #[test]
+fn kafka_is_judged_by_the_brokers_of_its_node_pools() {
+    let kafka = |version: u32| [resource("kafka.strimzi.io/v1", "Kafka", json!({"version": version}))];
+    let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+    for (cluster, verdict) in [("main", Failing), ("other", Passing)] {
+        let mut shop = Shop::new(&kafka(1));
+        shop.world.set_status("main", status.clone());
+        let metadata = json!({"name": "pool", "namespace": "shop", "labels": {"strimzi.io/cluster": cluster}});
+        shop.world.put(json!({"apiVersion": "kafka.strimzi.io/v1", "kind": "KafkaNodePool", "metadata": metadata}));
+        let metadata = json!({"name": "set", "namespace": "shop", "ownerReferences": shop.reference("pool")});
+        shop.world.put(json!({"apiVersion": "core.strimzi.io/v1", "kind": "StrimziPodSet", "metadata": metadata}));
+        shop.put_pod("set", "first", ready()).after(60).release(&kafka(2)).after(1);
+        shop.world.set_status("main", status.clone());
+        let crashing = crash_loop(3, shop.after(10).is(Passing, "").now());
+        shop.put_pod("set", "second", crashing).after(20).is(verdict, "");
+    }
+}
+
+#[test]
 fn operators_new_job_fails_the_release_until_it_is_deleted() {
     let mut shop = installed("Deployment");
     shop.release(&cache(2)).after(1).put_failed_job("migrate", "main");
