@@ -16,6 +16,7 @@ mod evidence;
 mod external_changes;
 mod health_checks;
 mod helm_releases;
+mod in_place;
 mod job_events;
 mod lasting_hooks;
 mod ledger;

@@ -171,6 +171,7 @@ pub(crate) struct PodSpec {
 pub(crate) struct Container {
     pub(crate) name: String,
     pub(crate) image: String,
+    pub(crate) resources: Json,
     /// `Always` on an init container makes it a sidecar.
     pub(crate) restart_policy: String,
     pub(crate) startup_probe: Option<Probe>,

@@ -14,7 +14,9 @@ use proto_model::{Digest, Health, ProblemReason};
 use super::exposure::Exposure;
 use crate::effect::Now;
 use crate::limits;
-use crate::object::health::pods::{Cause, Evictions, Finding, PodFacts, RestartScan, Restarts, Revision};
+use crate::object::health::pods::{
+    Cause, Evictions, Finding, InPlaceUpdates, PodFacts, RestartScan, Restarts, Revision,
+};
 use crate::object::health::{Assessment, Explanation, Workload};
 
 #[derive(Debug, Default)]
@@ -26,6 +28,7 @@ pub(super) struct PodMonitor {
     pub(super) is_reading: bool,
     /// A rollout has brought a release since the last read.
     pub(super) is_stale: bool,
+    pub(super) in_place: InPlaceUpdates,
     subject: Digest,
     state: SubjectState,
 }

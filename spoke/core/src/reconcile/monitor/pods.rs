@@ -150,15 +150,17 @@ impl Monitor<'_> {
     }
 
     fn list_first_pods(&mut self, identity: &Identity, read: PodRead, revision: Revision) {
+        let has_release = !self.bundle.release.state.needs_baseline;
         let Some((_, monitor)) = self.current_read(identity, read) else { return };
         // A failed Job is explained by its last attempt.
         let reported = monitor.finding().filter(|_| !read.had_failed).map(|finding| finding.pod.clone());
         let restarts = monitor.restarts().start_scan();
         let mut scan = Box::new(PodScan::new(revision, reported));
+        scan.in_place = identity.kind.is("", "Pod").then(|| monitor.in_place.start_scan(has_release));
         scan.nodes = self.nodes.unusable(self.now);
         scan.is_soaking = self.bundle.release.is_soaking
             && self.object(identity).is_some_and(|object| object.judged().has_new_template());
-        let is_judging = self.bundle.is_judging() && !self.bundle.release.state.needs_baseline;
+        let is_judging = self.bundle.is_judging() && has_release;
         let is_applied = self.object(identity).is_some_and(ObjectState::is_applied);
         if is_judging && is_applied && self.bundle.release.is_soaking && !scan.is_soaking {
             scan.restarts = Some(restarts);
@@ -265,6 +267,9 @@ impl Monitor<'_> {
         let Some((workload, monitor)) = self.current_read(identity, read) else { return };
         if let Some(eviction) = monitor.evictions().finding(workload, now).filter(|_| scan.is_soaking) {
             scan.add_finding(eviction, None);
+        }
+        if let Some(in_place) = scan.in_place.take() {
+            monitor.in_place.finish_scan(in_place);
         }
         // The decision needs all Pods, and a status that is not about to change.
         let is_certain = is_complete && workload.is_observed && workload.revision().as_ref() == Ok(&scan.revision);

@@ -235,6 +235,7 @@ impl ObjectState {
     pub(crate) fn reset_restarts(&mut self, follows_proven: bool) {
         if let Some(monitor) = &mut self.readiness.pods {
             monitor.restarts().on_new_release(follows_proven);
+            monitor.in_place.on_new_release();
         }
         self.owned_mut().for_each(|(_, workload)| workload.reset_restarts(follows_proven));
     }

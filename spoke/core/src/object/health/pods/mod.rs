@@ -6,6 +6,7 @@
 mod events;
 mod evictions;
 mod finding;
+mod in_place;
 mod nodes;
 mod restarts;
 mod scan;
@@ -15,6 +16,7 @@ mod workload;
 
 pub(crate) use evictions::Evictions;
 pub(crate) use finding::{Cause, Finding, Inspector};
+pub(crate) use in_place::{InPlaceScan, InPlaceUpdates};
 pub(crate) use nodes::UnusableNodes;
 pub(crate) use restarts::{RestartScan, Restarts};
 pub(crate) use scan::{PodFacts, PodScan};

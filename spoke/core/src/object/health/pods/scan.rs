@@ -6,7 +6,9 @@ use serde_json::Value as Json;
 
 use super::evictions::PodTimes;
 use super::stuck::{PodState, StuckPod, StuckSearch};
-use super::{Cause, Controller, Finding, Inspector, RestartScan, Revision, UnusableNodes, Workload, events, wording};
+use super::{
+    Cause, Controller, Finding, InPlaceScan, Inspector, RestartScan, Revision, UnusableNodes, Workload, events, wording,
+};
 use crate::limits;
 use crate::object::health::Explanation;
 use crate::object::pod::{PlannedExits, Pod};
@@ -24,10 +26,12 @@ pub(crate) struct PodScan {
     evictions: u32,
     pub(crate) facts: PodFacts,
     pub(crate) nodes: Arc<UnusableNodes>,
-    /// The Pods are new, so that all their restarts are the release's.
+    /// The template is new, so that its Pods' restarts are the release's.
     pub(crate) is_soaking: bool,
     /// Set during a soak if the Pods are older than the release.
     pub(crate) restarts: Option<RestartScan>,
+    /// Set for the Pods of a custom controller, which may update them in place.
+    pub(crate) in_place: Option<InPlaceScan>,
     pub(crate) planned_exits: Option<PlannedExits>,
     /// During a soak, the current revision's Pods if their controller deletes evicted ones.
     pub(crate) followed: PodTimes,
@@ -68,6 +72,7 @@ impl PodScan {
             nodes: Arc::default(),
             is_soaking: false,
             restarts: None,
+            in_place: None,
             planned_exits: None,
             followed: PodTimes::new(),
         }
@@ -79,6 +84,9 @@ impl PodScan {
         for pod in pods {
             if !pod.is_owned_by(&self.revision.owner) {
                 continue;
+            }
+            if let Some(in_place) = &mut self.in_place {
+                in_place.add(pod);
             }
             match self.planned_exits.and_then(|planned| planned.remove_from(pod)) {
                 Some((pod, secs)) => {
@@ -93,7 +101,10 @@ impl PodScan {
     fn add(&mut self, workload: &Workload, pod: &Pod, now: u64) {
         let is_updated = workload.controller == Controller::Deployment
             || self.revision.label.as_ref().is_none_or(|(_, current)| pod.revision() == current);
-        let inspector = Inspector { pod, names_pod: true, redactor: workload.redactor.as_ref(), now: Some(now) };
+        let since_release = self.in_place.as_ref().map(|in_place| in_place.since_release(pod, self.is_soaking));
+        let inspected = since_release.as_ref().unwrap_or(pod);
+        let inspector =
+            Inspector { pod: inspected, names_pod: true, redactor: workload.redactor.as_ref(), now: Some(now) };
         if self.nodes.not_ready.contains(&pod.spec.node_name) && !pod.has_ended() {
             self.facts.needs_nodes = true;
             self.facts.has_lost_node |= is_updated && pod.status.phase == "Running";
