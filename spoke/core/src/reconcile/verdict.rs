@@ -150,7 +150,7 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
         Standing::Works | Standing::Waits | Standing::Fails => return None,
     };
     Some(match obstacle {
-        Obstacle::Paused | Obstacle::Unanalysed => message.to_owned(),
+        Obstacle::Paused | Obstacle::Unanalysed | Obstacle::Restart => message.to_owned(),
         Obstacle::ScaledToZero => {
             "is scaled to zero in the cluster, not in Git, so no Pod runs the change; scale it up, or set replicas: 0"
                 .into()

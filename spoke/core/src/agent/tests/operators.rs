@@ -273,6 +273,36 @@ fn routine_work_of_an_unchanged_resource_holds_no_release() {
     }
 }
 
+fn machine(strategy: &str, cores: u32) -> [Json; 1] {
+    [resource("kubevirt.io/v1", "VirtualMachine", json!({"runStrategy": strategy, "cores": cores}))]
+}
+
+fn running_machine(needs_restart: &str) -> Json {
+    let conditions = json!([{"type": "Ready", "status": "True"}, {"type": "RestartRequired", "status": needs_restart}]);
+    json!({"printableStatus": "Running", "conditions": conditions})
+}
+
+#[test]
+fn stopped_machine_passes_only_if_git_asks_for_it() {
+    for (strategy, verdict) in [("Halted", Passing), ("Always", Pending)] {
+        let mut shop = Shop::new(&machine("Always", 1));
+        shop.world.set_status("main", running_machine("False"));
+        shop.release(&machine(strategy, 2)).after(1);
+        let conditions = json!([{"type": "Ready", "status": "False", "reason": "VMINotExists"}]);
+        shop.world.set_status("main", json!({"printableStatus": "Stopped", "conditions": conditions}));
+        shop.after(120).is(verdict, "");
+    }
+}
+
+#[test]
+fn machine_gives_no_evidence_until_it_is_restarted() {
+    let mut shop = Shop::new(&machine("Always", 1));
+    shop.world.set_status("main", running_machine("False"));
+    shop.release(&machine("Always", 2)).after(1).world.set_status("main", running_machine("True"));
+    shop.after(120).is(NoEvidence, "virtctl restart").world.set_status("main", running_machine("False"));
+    shop.after(30).is(Passing, "");
+}
+
 #[test]
 fn renewal_gets_a_note_and_holds_no_release() {
     let objects =

@@ -40,6 +40,8 @@ pub struct Assessment {
     pub is_understood: bool,
     /// Its controller is busy with work that leaves it available, such as scaling or a renewal.
     pub is_routine: bool,
+    /// It keeps running its earlier spec until someone restarts it.
+    pub awaits_restart: bool,
     /// The storage class of a claim that waits for its first consumer. The claim never binds if that class does not
     /// exist.
     pub storage_class: Option<Box<str>>,
@@ -55,6 +57,7 @@ impl Assessment {
             lacks_status: false,
             is_understood: true,
             is_routine: false,
+            awaits_restart: false,
             storage_class: None,
         }
     }

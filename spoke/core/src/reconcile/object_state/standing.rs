@@ -55,6 +55,8 @@ pub(crate) enum Obstacle {
     Dependency,
     /// Flagger has not started on a Canary's change.
     Unanalysed,
+    /// Its change takes effect only when someone restarts it.
+    Restart,
 }
 
 /// What a release has taken from an object whose own status looks fine.
@@ -227,6 +229,9 @@ impl<'a> Judgement<'a> {
         }
         if self.object.readiness.is_routine && health == Health::Progressing {
             return Standing::Works;
+        }
+        if self.object.live().is_some_and(|live| live.assessment.awaits_restart) {
+            return self.held_by(Obstacle::Restart);
         }
         if let Some(JobFailure::Dependency(_)) = self.object.baseline.job_failure.as_deref() {
             return self.held_by(Obstacle::Dependency);

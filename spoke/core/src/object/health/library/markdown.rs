@@ -126,12 +126,17 @@ fn describe_custom(kind: &str) -> [&'static str; 3] {
     }
 }
 
-/// The same for storage and databases.
+/// The same for storage, databases and virtual machines.
 fn describe_data_kind(kind: &str) -> Option<[&'static str; 3]> {
     Some(match kind {
         "CephCluster" => ["HEALTH_WARN is accepted", "`ceph.health` is HEALTH_ERR", ""],
         "Elasticsearch" => ["`phase` is Ready", "`phase` is Invalid, Stalled", ""],
         "VolumeSnapshot" => ["`readyToUse` is true", "it is not ready and has an `error`", ""],
+        "VirtualMachine" => [
+            "it is Running or Migrating, Ready is True, and RestartRequired is not",
+            "`printableStatus` is CrashLoopBackOff, ErrImagePull, ImagePullBackOff, ErrorPvcNotFound or DataVolumeError",
+            "it is Stopped with `runStrategy` Halted or Manual, or with `running: false`; it is Paused with that `startStrategy`",
+        ],
         "Pooler" => ["all instances exist", "", ""],
         "Database" => ["`applied` is true", "`applied` is false", ""],
         "StrimziPodSet" => ["all pods are current and ready", "", ""],

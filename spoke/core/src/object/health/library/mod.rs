@@ -14,6 +14,7 @@ mod progressive;
 mod rule;
 mod table;
 mod upgrades;
+mod virtual_machine;
 
 use proto_model::GroupKind;
 

@@ -2,6 +2,7 @@
 
 mod data;
 mod delivery;
+mod kubevirt;
 mod network;
 mod openshift;
 mod platform;
@@ -12,6 +13,7 @@ use super::KindHealth;
 use super::rule::{FailureCondition, RequiredCondition, Rule, WhenFalse};
 use data::{CLOUD_NATIVE_PG, STRIMZI};
 use delivery::{ARGO, CERT_MANAGER, FLAGGER, FLUX};
+use kubevirt::KUBEVIRT;
 use network::{GATEWAY, ISTIO, KNATIVE};
 use openshift::{DEPLOYMENT_CONFIGS, OLM, ROUTES};
 use platform::{CLUSTER_API, EXTERNAL_SECRETS, KEDA, PROMETHEUS, SEALED_SECRETS};
@@ -96,6 +98,7 @@ pub(super) const LIBRARY: &[Family] = &[
     Family { name: "OpenShift DeploymentConfigs", rows: DEPLOYMENT_CONFIGS },
     Family { name: "Rook", rows: ROOK },
     Family { name: "Elastic Cloud on Kubernetes", rows: ELASTIC },
+    Family { name: "KubeVirt", rows: KUBEVIRT },
     Family { name: "Flagger", rows: FLAGGER },
     Family { name: "Volume snapshots", rows: SNAPSHOTS },
 ];
