@@ -493,6 +493,35 @@ fn schema_error_is_checked_again_after_an_earlier_object_that_may_change_the_crd
 }
 
 #[test]
+fn schema_error_is_checked_again_after_a_pre_upgrade_hook() {
+    let objects = |version: u32, event: &str| {
+        let [mut hook, widget, _] = with_operator(version, "pods", "0");
+        hook["metadata"]["name"] = "upgrade-crds".into();
+        hook["metadata"]["annotations"] = json!({"helm.sh/hook": event});
+        [hook, widget, config("a", &version.to_string())]
+    };
+    for (event, is_extended) in [("pre-upgrade", true), ("pre-upgrade", false), ("post-upgrade", false)] {
+        let mut world = World::new();
+        world.assign("main/web", in_shop(), &objects(1, event));
+        world.log();
+        reject(&mut world, "dry-run Widget", Reason::Invalid);
+        world.assign("main/web", in_shop(), &objects(2, event));
+        world.advance(limits::RETRY_MILLIS_MAX);
+        let runs_first = event == "pre-upgrade";
+        assert_eq!(written(&mut world, "apply").len(), usize::from(runs_first), "{event}");
+        assert_eq!(world.summary("main/web").starts_with("Failed"), !runs_first, "{event}");
+        if runs_first {
+            world.failures.retain(|_, _| !is_extended);
+            complete(&mut world, "upgrade-crds");
+        }
+        world.advance(limits::RETRY_MILLIS_MAX * 2);
+        assert!(world.summary("main/web").starts_with(if is_extended { "Applied Healthy" } else { "Failed" }));
+        assert_eq!(world.object_mut("w").manifest["spec"]["size"], if is_extended { 2 } else { 1 });
+        assert_eq!(world.object_mut("a").manifest["data"]["value"], if is_extended { "2" } else { "1" });
+    }
+}
+
+#[test]
 fn schema_error_is_not_final_while_a_dependency_is_updating() {
     let mut world = World::new();
     let depends_on = vec![Dependency { bundle: "main/operator".into(), until: Until::Installed }];

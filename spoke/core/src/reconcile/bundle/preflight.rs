@@ -102,18 +102,19 @@ pub(in crate::reconcile) fn pending_before<'a>(
     })
 }
 
-/// Whether a pending object may change a custom resource's CRD: one with a lower order, or an earlier workload or hook of a
-/// bundle that has the permission.
+/// Whether a pending object may change a custom resource's CRD: one with a lower order, an earlier hook, or an earlier workload of a
+/// bundle that has the permission. A hook's account often gets its permissions elsewhere.
 pub(in crate::reconcile) fn may_change_schema(bundle: &Bundle, identity: &Identity) -> bool {
     let stage_of = |object: &ObjectState| object.target.as_ref().map(|target| target.stage);
     let own = bundle.objects.get(identity).and_then(stage_of);
-    let is_earlier_program = |(other, object): (&Identity, &ObjectState)| {
-        let is_program = other.kind.group == "apps" || hook_run::runs_to_completion(&other.kind);
-        is_program && stage_of(object) < own && is_pending(object)
-    };
     let has_permission =
-        || bundle.objects.values().filter_map(|object| object.target.as_ref()).any(|target| target.grants_crds);
-    pending_before(bundle, identity).next().is_some() || has_permission() && bundle.targets().any(is_earlier_program)
+        bundle.objects.values().filter_map(|object| object.target.as_ref()).any(|target| target.grants_crds);
+    let may_change = |(other, object): (&Identity, &ObjectState)| {
+        let is_hook = object.target.as_ref().is_some_and(|target| target.hook_task.is_some());
+        let is_program = other.kind.group == "apps" || hook_run::runs_to_completion(&other.kind);
+        (is_hook || has_permission && is_program) && stage_of(object) < own && is_pending(object)
+    };
+    pending_before(bundle, identity).next().is_some() || bundle.targets().any(may_change)
 }
 
 fn is_pending(object: &ObjectState) -> bool {
