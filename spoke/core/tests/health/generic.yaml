@@ -310,3 +310,68 @@ apiVersion: example.com/v1
 kind: Widget
 metadata: {name: x, namespace: shop}
 status: {replicas: 3, readyReplicas: 1, allocatedReplicas: 2}
+---
+# Healthy: suspended and so not ready, as MariaDB reports it
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {suspend: true}
+status: {conditions: [{type: Ready, status: "False", reason: Suspended}]}
+---
+# Healthy: suspended before its controller has observed that
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {suspend: true}
+status: {observedGeneration: 1}
+---
+# Degraded: suspended after a failure
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {suspend: true}
+status: {conditions: [{type: Stalled, status: "True"}]}
+---
+# Healthy: stopped, as cass-operator reports it
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {stopped: true}
+status: {conditions: [{type: Stopped, status: "True"}, {type: Ready, status: "False"}]}
+---
+# Progressing: still stopped, although meant to run
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {stopped: false}
+status: {conditions: [{type: Stopped, status: "True"}, {type: Ready, status: "False"}]}
+---
+# Healthy: shut down, as Crunchy Postgres reports it
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {shutdown: true}
+status: {conditions: [{type: PGBackRestRepoHostReady, status: "False", reason: RepoHostNotReady}]}
+---
+# Healthy: stopped by an annotation, as in KServe
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, annotations: {example.com/stop: "true"}}
+status: {conditions: [{type: Ready, status: "False", reason: Stopped}]}
+---
+# Progressing: that annotation is off
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, annotations: {example.com/stop: "false"}}
+status: {conditions: [{type: Ready, status: "False", reason: Stopped}]}
+---
+# Healthy: scaled to zero, as RabbitMQ reports it
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {replicas: 0}
+status:
+  conditions:
+  - {type: AllReplicasReady, status: "False", reason: ScaledToZero}
+  - {type: ClusterAvailable, status: "False", reason: NoEndpointsAvailable}
+  - {type: ReconcileSuccess, status: "True"}

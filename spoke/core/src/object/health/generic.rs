@@ -19,45 +19,52 @@ use vocabulary::Phrase;
 const SUMMARY_CONDITIONS: [&str; 6] = ["Ready", "Available", "Healthy", "Succeeded", "Established", "Complete"];
 /// Conditions about the current spec. An object can stay Ready on its previous spec while one is False.
 const SPEC_CONDITIONS: [&str; 5] = ["Synced", "Valid", "Accepted", "Admitted", "Reconciled"];
+const OFF_SWITCHES: [&str; 7] = ["suspend", "suspended", "pause", "paused", "stop", "stopped", "shutdown"];
 const STATE_FIELDS: [&str; 4] = ["phase", "state", "status", "health"];
 const ERROR_FIELDS: [&str; 5] = ["/error", "/errorMessage", "/errMsg", "/errorDescription", "/error/message"];
 const MESSAGE_FIELDS: [&str; 5] = ["/message", "/errorMessage", "/error", "/reason", "/description"];
 
 pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
-    if !conditions.has_status {
-        return Assessment { lacks_status: true, ..Assessment::healthy() };
-    }
     if let Some(failure) = conditions.when_true("Stalled").or_else(|| conditions.when_true("Failed")) {
         return Assessment::degraded(failure.describe());
     }
+    if is_switched_off(object) {
+        return Assessment::healthy();
+    }
+    if !conditions.has_status {
+        return Assessment { lacks_status: true, ..Assessment::healthy() };
+    }
+    let status = &object["status"];
     let summary = SUMMARY_CONDITIONS.into_iter().find(|name| conditions.get(name).is_some());
+    let relevant = || conditions.iter().filter(|condition| is_relevant(condition, conditions));
     let mut findings = Vec::new();
     findings.extend(conditions.when_true("Reconciling").map(|condition| Assessment::progressing(condition.describe())));
     findings.extend(summary.map(|name| conditions.must_be_true(name)).filter(|found| !found.message.is_empty()));
-    if !is_paused(object) {
-        let status = &object["status"];
-        let relevant = || conditions.iter().filter(|condition| is_relevant(condition, conditions));
-        findings.extend(relevant().filter_map(object_condition));
-        findings.extend(STATE_FIELDS.into_iter().filter_map(|name| state_field(status, name)));
-        findings.extend(flags(status));
-        findings.extend(library::provider_control_plane(object, conditions));
-        // A component may be optional. With a summary, the controller has already decided whether it matters.
-        if summary.is_none() {
-            findings.extend(relevant().filter_map(component_condition));
-            findings.extend(component_field(status));
-            findings.extend(per_controller(object));
-            findings.extend(counts::shortfall(object));
-        }
-        // An error text may be left over from before a recovery.
-        if findings.is_empty() && !success::is_reported(object, conditions) {
-            return error_field(status).unwrap_or_else(|| Assessment { is_understood: false, ..Assessment::healthy() });
-        }
+    findings.extend(relevant().filter_map(object_condition));
+    findings.extend(STATE_FIELDS.into_iter().filter_map(|name| state_field(status, name)));
+    findings.extend(flags(status));
+    findings.extend(library::provider_control_plane(object, conditions));
+    // A component may be optional. With a summary, the controller has already decided whether it matters.
+    if summary.is_none() {
+        findings.extend(relevant().filter_map(component_condition));
+        findings.extend(component_field(status));
+        findings.extend(per_controller(object));
+        findings.extend(counts::shortfall(object));
+    }
+    // An error text may be left over from before a recovery.
+    if findings.is_empty() && !success::is_reported(object, conditions) {
+        return error_field(status).unwrap_or_else(|| Assessment { is_understood: false, ..Assessment::healthy() });
     }
     worst(findings.into_iter()).unwrap_or_else(Assessment::healthy)
 }
 
-fn is_paused(object: &Json) -> bool {
-    ["suspend", "suspended", "pause", "paused"].into_iter().any(|name| object["spec"][name] == true)
+/// Whether its spec or an annotation such as `serving.kserve.io/stop` asks for it to rest. It is then often not Ready, and its
+/// controller may not even observe the change.
+pub(super) fn is_switched_off(object: &Json) -> bool {
+    let mut annotations = object["metadata"]["annotations"].as_object().into_iter().flatten();
+    let is_switch = |name: &str| name.split_once('/').is_some_and(|(_, name)| OFF_SWITCHES.contains(&name));
+    OFF_SWITCHES.into_iter().any(|name| object["spec"][name] == true)
+        || annotations.any(|(name, value)| value == "true" && is_switch(name))
 }
 
 fn is_relevant(condition: &Condition<'_>, all: &Conditions<'_>) -> bool {

@@ -168,6 +168,9 @@ pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
     if check.is_none() && is_hook_pod(kind, object) {
         return workload::hook_pod(object, &conditions);
     }
+    if check.is_none() && !is_built_in(&kind.group) && generic::is_switched_off(object) {
+        return generic::assess(object, &conditions);
+    }
     if let Some(lag) = generation_lag(object) {
         return lag;
     }

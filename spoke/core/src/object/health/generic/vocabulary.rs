@@ -81,6 +81,7 @@ impl Phrase {
 
     pub(super) fn is_switched_off(&self) -> bool {
         (self.ends_with(SWITCHED_OFF) && !self.contains(NEGATION))
+            || self.0 == ["scaled", "to", "zero"]
             || (self.contains("not") && self.ends_with("enabled required needed applicable configured"))
     }
 
