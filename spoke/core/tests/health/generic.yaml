@@ -375,3 +375,123 @@ status:
   - {type: AllReplicasReady, status: "False", reason: ScaledToZero}
   - {type: ClusterAvailable, status: "False", reason: NoEndpointsAvailable}
   - {type: ReconcileSuccess, status: "True"}
+---
+# Degraded: conditions one level down
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {server: {conditions: [{type: Ready, status: "False", reason: DeployFailed}]}}
+---
+# Progressing: conditions of a listed component
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Running, shards: [{conditions: [{type: Ready, status: "True"}]}, {conditions: [{type: Ready, status: "False"}]}]}
+---
+# Degraded: conditions under another name
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {components: {api: {checks: [{type: Degraded, status: "True"}]}}}
+---
+# Healthy: nested conditions beside a summary
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Ready, status: "True"}], backup: {conditions: [{type: Failed, status: "True"}]}}
+---
+# Healthy: nested conditions of the past
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {history: [{conditions: [{type: Failed, status: "True"}]}], lastRun: {conditions: [{type: Failed, status: "True"}]}}
+---
+# Progressing: a condition with a boolean
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Ready, status: false}]}
+---
+# Progressing: only an unmet condition
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Bound, status: "False"}]}
+---
+# Degraded: a failed component, and no success
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {components: {api: {state: Running}, store: {state: Failed}}}
+---
+# Healthy: a failed component beside a success
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Running, backup: {state: Failed}}
+---
+# Healthy: a pending component
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {api: {state: Running}, backup: {state: Pending}}
+---
+# Degraded: a list of failures
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {failed: [node-0]}
+---
+# Healthy: no failures, and a count of retries
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {errors: [], failed: 1, lastError: no route}
+---
+# Degraded: only a message
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {message: Failed to create the backend}
+---
+# Progressing: an unknown state with a reason
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {state: 2, reason: the upstream is missing}
+---
+# Healthy: an unknown state with a good reason
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {state: 1, reason: AllRoutesAccepted}
+---
+# Progressing: a state in free text
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {currentState: Credentials are not set properly}
+---
+# Healthy: success in free text
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {currentState: All pools are running as planned today}
+---
+# Degraded: an aborted state
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Aborted}
+---
+# Degraded: a label of its controller
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, labels: {widget.example.com/status: unhealthy}}
+status: {phase: Running}
+---
+# Healthy: a label of someone else
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, labels: {audit.example.org/status: failed}}
+status: {phase: Running}

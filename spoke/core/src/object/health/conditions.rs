@@ -58,6 +58,10 @@ impl<'a> Conditions<'a> {
         Self { all: read(object, part.get("conditions")), has_status: true }
     }
 
+    pub(super) fn of_list(object: &'a Json, list: &'a Json) -> Self {
+        Self { all: read(object, Some(list)), has_status: true }
+    }
+
     pub(super) fn is_any_current(&self) -> bool {
         self.all.iter().any(|condition| condition.is_current)
     }
@@ -102,7 +106,11 @@ fn read<'a>(object: &'a Json, conditions: Option<&'a Json>) -> Vec<Condition<'a>
         let observed = item.get("observedGeneration").and_then(Json::as_i64);
         Condition {
             name: text(item, "/type"),
-            status: text(item, "/status"),
+            status: match &item["status"] {
+                status if *status == true || status == "true" => "True",
+                status if *status == false || status == "false" => "False",
+                status => status.as_str().unwrap_or_default(),
+            },
             reason: text(item, "/reason"),
             message: text(item, "/message"),
             severity: text(item, "/severity"),

@@ -1,10 +1,12 @@
 //! Assesses kinds that have no rule, using common status conventions.
 //!
 //! A false alarm blocks a rollout, so only recognized keywords count, and any other status is Healthy.
-//! If none of it reports success either, it is marked as not understood.
+//! If none of it reports success either, weaker signs of [`trouble`] count too, and without those it is marked as not understood.
 
 mod counts;
+mod parts;
 mod success;
+mod trouble;
 mod vocabulary;
 
 use proto_model::Health;
@@ -13,6 +15,7 @@ use serde_json::Value as Json;
 
 use super::conditions::{Condition, Conditions};
 use super::{Assessment, library, text, worst};
+use parts::ConditionLists;
 use vocabulary::Phrase;
 
 /// Conditions that summarize an object. The first one present must be True.
@@ -21,7 +24,6 @@ const SUMMARY_CONDITIONS: [&str; 6] = ["Ready", "Available", "Healthy", "Succeed
 const SPEC_CONDITIONS: [&str; 5] = ["Synced", "Valid", "Accepted", "Admitted", "Reconciled"];
 const OFF_SWITCHES: [&str; 7] = ["suspend", "suspended", "pause", "paused", "stop", "stopped", "shutdown"];
 const STATE_FIELDS: [&str; 4] = ["phase", "state", "status", "health"];
-const ERROR_FIELDS: [&str; 5] = ["/error", "/errorMessage", "/errMsg", "/errorDescription", "/error/message"];
 const MESSAGE_FIELDS: [&str; 5] = ["/message", "/errorMessage", "/error", "/reason", "/description"];
 
 pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
@@ -31,29 +33,34 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     if is_switched_off(object) {
         return Assessment::healthy();
     }
+    if let Some(failure) = state_label(object) {
+        return failure;
+    }
     if !conditions.has_status {
         return Assessment { lacks_status: true, ..Assessment::healthy() };
     }
     let status = &object["status"];
     let summary = SUMMARY_CONDITIONS.into_iter().find(|name| conditions.get(name).is_some());
-    let relevant = || conditions.iter().filter(|condition| is_relevant(condition, conditions));
+    let relevant = conditions.iter().filter(|condition| is_relevant(condition, conditions));
     let mut findings = Vec::new();
     findings.extend(conditions.when_true("Reconciling").map(|condition| Assessment::progressing(condition.describe())));
     findings.extend(summary.map(|name| conditions.must_be_true(name)).filter(|found| !found.message.is_empty()));
-    findings.extend(relevant().filter_map(object_condition));
+    findings.extend(relevant.filter_map(object_condition));
     findings.extend(STATE_FIELDS.into_iter().filter_map(|name| state_field(status, name)));
     findings.extend(flags(status));
     findings.extend(library::provider_control_plane(object, conditions));
     // A component may be optional. With a summary, the controller has already decided whether it matters.
     if summary.is_none() {
-        findings.extend(relevant().filter_map(component_condition));
+        let lists = ConditionLists::of(object);
+        findings
+            .extend(lists.findings(|condition| object_condition(condition).or_else(|| component_condition(condition))));
         findings.extend(component_field(status));
-        findings.extend(per_controller(object));
+        let per_controller = status["statuses"].as_object().into_iter().flatten();
+        findings.extend(per_controller.filter_map(|(_, status)| state_field(status, "state")));
         findings.extend(counts::shortfall(object));
-    }
-    // An error text may be left over from before a recovery.
-    if findings.is_empty() && !success::is_reported(object, conditions) {
-        return error_field(status).unwrap_or_else(|| Assessment { is_understood: false, ..Assessment::healthy() });
+        if findings.is_empty() && !success::is_reported(object, &lists) {
+            return trouble::assess(status, &lists);
+        }
     }
     worst(findings.into_iter()).unwrap_or_else(Assessment::healthy)
 }
@@ -145,9 +152,17 @@ fn component_field(status: &Json) -> Option<Assessment> {
     worst(names.filter(|name| !is_pending(name)).filter_map(|name| state_field(status, name)))
 }
 
-fn error_field(status: &Json) -> Option<Assessment> {
-    let error = ERROR_FIELDS.into_iter().map(|pointer| text(status, pointer).trim()).find(|error| !error.is_empty())?;
-    Some(Assessment::degraded(truncate_message(&format!("error: {error}"))))
+/// Some controllers publish a failure only in a label of their own domain, such as `shoot.gardener.cloud/status: unhealthy`.
+fn state_label(object: &Json) -> Option<Assessment> {
+    let (group, _) = text(object, "/apiVersion").split_once('/')?;
+    let domain = group.split_once('.').map(|(_, parent)| parent).filter(|parent| parent.contains('.')).unwrap_or(group);
+    object["metadata"]["labels"].as_object()?.iter().find_map(|(label, value)| {
+        let (prefix, name) = label.split_once('/')?;
+        let value = value.as_str()?;
+        let is_failure =
+            prefix.ends_with(domain) && Phrase::new(name).names_current_state() && Phrase::new(value).is_failure();
+        is_failure.then(|| Assessment::degraded(truncate_message(&format!("label {label} is {value}"))))
+    })
 }
 
 fn flags(status: &Json) -> Option<Assessment> {
@@ -159,16 +174,6 @@ fn flags(status: &Json) -> Option<Assessment> {
     let mut states = STATE_FIELDS.into_iter().filter_map(|name| status.get(name)?.as_str());
     let is_stopped = states.any(|state| Phrase::new(state).is_switched_off());
     (!is_stopped).then(|| Assessment::progressing(with_message(&format!("{name} is false"), status)))
-}
-
-/// Objects shared by several controllers: the `ancestors` of a Gateway API policy, or a `statuses` map.
-fn per_controller(object: &Json) -> Option<Assessment> {
-    let ancestors = object["status"]["ancestors"].as_array().into_iter().flatten().filter_map(|ancestor| {
-        let conditions = Conditions::of_part(object, ancestor);
-        worst(conditions.iter().filter(|condition| is_relevant(condition, &conditions)).filter_map(object_condition))
-    });
-    let statuses = object["status"]["statuses"].as_object().into_iter().flatten();
-    worst(ancestors.chain(statuses.filter_map(|(_, status)| state_field(status, "state"))))
 }
 
 fn with_message(fact: &str, status: &Json) -> String {

@@ -3,19 +3,16 @@
 use serde_json::Value as Json;
 
 use super::super::conditions::Conditions;
+use super::parts::ConditionLists;
 use super::vocabulary::Phrase;
 use super::{SPEC_CONDITIONS, STATE_FIELDS, counts};
 
 /// For an object without findings. Being switched off counts too, as does a status with nothing to interpret.
-pub(super) fn is_reported(object: &Json, conditions: &Conditions<'_>) -> bool {
+pub(super) fn is_reported(object: &Json, conditions: &ConditionLists<'_>) -> bool {
     let status = &object["status"];
-    let mut ancestors = status["ancestors"].as_array().into_iter().flatten();
-    let mut statuses = status["statuses"].as_object().into_iter().flatten();
-    in_conditions(conditions)
+    conditions.iter().any(in_conditions)
         || in_fields(status)
         || counts::read(object).is_some()
-        || ancestors.any(|ancestor| in_conditions(&Conditions::of_part(object, ancestor)))
-        || statuses.any(|(_, status)| in_fields(status))
         || status.as_object().is_some_and(|fields| fields.keys().all(|name| name == "observedGeneration"))
 }
 
@@ -27,7 +24,7 @@ fn in_conditions(conditions: &Conditions<'_>) -> bool {
     })
 }
 
-fn in_fields(status: &Json) -> bool {
+pub(super) fn in_fields(status: &Json) -> bool {
     let fields = status.as_object().into_iter().flatten().filter(|(name, _)| Phrase::new(name).names_current_state());
     let values = fields.flat_map(|(_, field)| std::iter::once(field).chain(STATE_FIELDS.map(|inner| &field[inner])));
     let mut states = values.filter_map(Json::as_str).map(Phrase::new);

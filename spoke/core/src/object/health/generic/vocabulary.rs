@@ -1,10 +1,10 @@
 //! Classifies the words in status values, condition types and reasons.
 
-const FAILURE: &str = "failed failure failing error errored degraded invalid unhealthy rejected \
+const FAILURE: &str = "failed failure failures failing error errors errored degraded invalid unhealthy rejected \
     broken crashed fatal misconfigured unreachable faulted";
 /// Failures in a state field, with the words joined.
-const FAILED_STATE: &str =
-    "noncompliant notcompliant unavailable timedout crashloopbackoff imagepullbackoff errimagepull";
+const FAILED_STATE: &str = "noncompliant notcompliant unavailable timedout crashloopbackoff imagepullbackoff errimagepull \
+    aborted denied forbidden unauthorized lost critical timeout notfound stalled";
 const FAILED_STATE_ENDINGS: [&str; 5] =
     ["limitreached", "limitexceeded", "quotaexceeded", "deadlineexceeded", "notallowed"];
 /// Verbs that still mean work in progress with an object, as in `Provisioning volumes`.
@@ -21,7 +21,7 @@ const SWITCHED_OFF: &str = "paused suspended disabled stopped hibernated skipped
 /// Words that turn an activity into a setting, as in `AutoUpdating` or `ReadyForUpgrading`.
 const SETTING: &str = "auto automatic automatically self allow allows can supports for done finished";
 const GOAL: &str = "ready healthy synced synchronized valid reconciled deployed installed success compliant";
-const NOT_CURRENT: &str = "last latest previous prev desired target expected";
+const NOT_CURRENT: &str = "last latest previous prev desired target expected history";
 /// Longer text is a sentence, in which a single keyword is not reliable.
 const WORDS_MAX: usize = 6;
 
@@ -91,7 +91,11 @@ impl Phrase {
     }
 
     pub(super) fn names_current_state(&self) -> bool {
-        self.ends_with("phase state status health result compliant") && !self.contains(NOT_CURRENT)
+        self.ends_with("phase state status health result compliant") && self.is_current()
+    }
+
+    pub(super) fn is_current(&self) -> bool {
+        !self.contains(NOT_CURRENT)
     }
 
     fn starts_with(&self, list: &str) -> bool {
@@ -105,6 +109,13 @@ impl Phrase {
     fn contains(&self, list: &str) -> bool {
         self.0.iter().any(|word| is_listed(word, list))
     }
+}
+
+/// For free text of any length.
+pub(super) fn tells_of_success(text: &str) -> bool {
+    let words = Vec::from_iter(text.split_whitespace().map(Phrase::new));
+    words.iter().any(|word| word.is_working() || word.is_switched_off())
+        && !words.iter().any(|word| word.contains(NEGATION))
 }
 
 fn is_listed(word: &str, list: &str) -> bool {
