@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use proto_model::annotations::WAIT_FOR_ENDPOINTS;
 use proto_model::apply_order::{Class, Position, is_admission, position, position_of};
 pub use proto_model::apply_order::{ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION, may_depend_on};
+use proto_model::hook::Hook;
 use proto_model::{GroupKind, object};
 use serde_json::Value as Json;
 
@@ -129,12 +130,25 @@ pub fn has_ready_endpoint(slice: &Json) -> bool {
     endpoints.into_iter().any(|endpoint| endpoint.pointer("/conditions/ready").and_then(Json::as_bool).unwrap_or(true))
 }
 
+/// Whether a list in a role's rule has one of these values.
+fn lists(list: &Json, wanted: &[&str]) -> bool {
+    list.as_array().into_iter().flatten().filter_map(Json::as_str).any(|item| item == "*" || wanted.contains(&item))
+}
+
+/// The resources, such as `statefulsets`, that a hook's role allows deleting.
+#[must_use]
+pub fn deletable_by_hook(kind: &GroupKind, manifest: &Json) -> Vec<String> {
+    if kind.group != "rbac.authorization.k8s.io" || Hook::of(manifest).is_none() {
+        return Vec::new();
+    }
+    let rules = manifest["rules"].as_array().into_iter().flatten().filter(|rule| lists(&rule["verbs"], &["delete"]));
+    let resources = rules.flat_map(|rule| rule["resources"].as_array().into_iter().flatten());
+    resources.filter_map(Json::as_str).map(str::to_owned).collect()
+}
+
 /// Whether a role or binding allows changes to CRDs, as for an operator or a hook that installs its own.
 #[must_use]
 pub fn grants_crds(kind: &GroupKind, manifest: &Json) -> bool {
-    let lists = |list: &Json, wanted: &[&str]| {
-        list.as_array().into_iter().flatten().filter_map(Json::as_str).any(|item| item == "*" || wanted.contains(&item))
-    };
     let grants = |rule: &Json| {
         lists(&rule["apiGroups"], &["apiextensions.k8s.io"])
             && lists(&rule["resources"], &["customresourcedefinitions"])

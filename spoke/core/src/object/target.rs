@@ -56,6 +56,8 @@ pub struct Target {
     pub is_post_hook: bool,
     /// It lets an account change CRDs.
     pub grants_crds: bool,
+    /// The resources that it lets a hook delete.
+    pub deletable_by_hook: Vec<String>,
     /// JSON pointers of the fields that its bundle ignores.
     pub ignored: Vec<String>,
     /// Whether manually added fields are removed (`drift: strict`).
@@ -238,6 +240,7 @@ impl Target {
             is_lasting_hook: false,
             is_post_hook: false,
             grants_crds: order::grants_crds(&identity.kind, manifest),
+            deletable_by_hook: order::deletable_by_hook(&identity.kind, manifest),
             ignored: Vec::new(),
             is_strict: false,
             tolerates_drift: false,

@@ -522,6 +522,39 @@ fn schema_error_is_checked_again_after_a_pre_upgrade_hook() {
 }
 
 #[test]
+fn immutable_field_is_checked_again_after_a_hook_that_may_delete_the_object() {
+    let objects = |version: u32, resource: &str| {
+        let [mut hook, _, mut role] = with_operator(version, resource, "0");
+        hook["metadata"]["name"] = "delete-old".into();
+        role["rules"][0]["verbs"] = json!(["delete"]);
+        for object in [&mut hook, &mut role] {
+            object["metadata"]["annotations"] = json!({"helm.sh/hook": "pre-upgrade"});
+        }
+        [hook, role, config("a", &version.to_string())]
+    };
+    for (resource, is_deleted) in [("configmaps", true), ("configmaps", false), ("pods", false)] {
+        let mut world = World::new();
+        world.assign("main/web", in_shop(), &objects(1, resource));
+        world.failures.insert("dry-run ConfigMap".into(), failure(Reason::Invalid, "field is immutable"));
+        world.assign("main/web", in_shop(), &objects(2, resource));
+        world.advance(limits::RETRY_MILLIS_MAX);
+        let has_run = world.objects.keys().any(|identity| identity.name == "delete-old");
+        assert_eq!(has_run, resource == "configmaps", "{}", world.summary("main/web"));
+        if is_deleted {
+            world.destroy("a");
+            world.failures.clear();
+        }
+        if has_run {
+            complete(&mut world, "delete-old");
+        }
+        world.advance(limits::RETRY_MILLIS_MAX * 2);
+        let summary = world.summary("main/web");
+        assert!(summary.starts_with(if is_deleted { "Applied Healthy" } else { "Failed" }), "{resource}: {summary}");
+        assert_eq!(world.object_mut("a").manifest["data"]["value"], if is_deleted { "2" } else { "1" });
+    }
+}
+
+#[test]
 fn schema_error_is_not_final_while_a_dependency_is_updating() {
     let mut world = World::new();
     let depends_on = vec![Dependency { bundle: "main/operator".into(), until: Until::Installed }];

@@ -5,7 +5,8 @@
 //! [single write](super::single_write) is first tried without a dry-run.
 //!
 //! A denial is inconclusive while an object with a lower `drover.dev/order` is pending. So is a custom resource's schema error while
-//! an earlier object may change its CRD. The dry-run is repeated once that is Healthy, before anything else is written.
+//! an earlier object may change its CRD, and the change of an immutable field while a hook may delete the object.
+//! The dry-run is repeated once that is Healthy, before anything else is written.
 //!
 //! A bundle with `preflight: false` still reads its unknown objects first, because their owners decide between install and upgrade
 //! hooks. It keeps only the dry-runs that precede a deletion, so that rejected content deletes nothing.
@@ -115,6 +116,15 @@ pub(in crate::reconcile) fn may_change_schema(bundle: &Bundle, identity: &Identi
         (is_hook || has_permission && is_program) && stage_of(object) < own && is_pending(object)
     };
     pending_before(bundle, identity).next().is_some() || bundle.targets().any(may_change)
+}
+
+/// Whether a hook of this run has a role that allows deleting the object, as a chart does to change an immutable field.
+pub(in crate::reconcile) fn may_be_deleted_by_hook(bundle: &Bundle, identity: &Identity) -> bool {
+    let resource = format!("{}s", identity.kind.kind.to_lowercase());
+    let hooks =
+        bundle.objects.values().filter(|object| !object.is_idle_hook()).filter_map(|object| object.target.as_ref());
+    let mut deletable = hooks.filter(|target| !target.is_post_hook).flat_map(|target| &target.deletable_by_hook);
+    deletable.any(|name| *name == resource || name == "*")
 }
 
 fn is_pending(object: &ObjectState) -> bool {

@@ -29,7 +29,7 @@ pub(crate) enum Deferral {
     #[default]
     None,
     Waiting,
-    /// The earlier object may change the CRD.
+    /// The earlier object may change the CRD, or delete this object.
     WaitingForSchema,
     Repeating,
 }

@@ -5,13 +5,13 @@ use proto_model::problem_parts::PREFLIGHT;
 use proto_model::{Digest, Identity, assign};
 use serde_json::Value as Json;
 
-use super::remedies::{add_order_hint, is_about_schema, not_recreated, with_remedy};
+use super::remedies::{add_order_hint, is_about_immutable_field, is_about_schema, not_recreated, with_remedy};
 use super::update::{self, UpdateMode};
 use super::{ObjectHandler, Task, upgrade};
 use crate::limits;
 use crate::object::{kept_values, order, recreation};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
-use crate::reconcile::bundle::preflight::{may_change_schema, pending_before};
+use crate::reconcile::bundle::preflight::{may_be_deleted_by_hook, may_change_schema, pending_before};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::object_state::{Deferral, ObjectState};
 use crate::reconcile::request::{Action, into_failure};
@@ -212,9 +212,11 @@ fn defer(handler: &mut ObjectHandler<'_>, failure: &Failure) -> Option<bool> {
     let awaits_admission_change = failure.is_admission_denial && admission::put_cause_first(bundle, failure);
     // Content that may yet be rejected must not prune anything first.
     let may_write = !bundle.objects.values().any(ObjectState::is_pruned_first);
+    let may_become_valid =
+        is_about_schema || is_about_immutable_field(failure) && may_be_deleted_by_hook(bundle, identity);
     let deferral = if awaits_admission_change || may_write && may_be_lifted(bundle, identity, failure) {
         Deferral::Waiting
-    } else if may_write && is_about_schema && may_change_schema(bundle, identity) {
+    } else if may_write && may_become_valid && may_change_schema(bundle, identity) {
         Deferral::WaitingForSchema
     } else if let Some(dependency) = dependency {
         let message = format!("waits for bundle {dependency}, whose update may change its CRD: {failure}");

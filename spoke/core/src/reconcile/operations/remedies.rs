@@ -17,7 +17,7 @@ pub(super) fn is_about_schema(identity: &Identity, failure: &Failure) -> bool {
     is_custom && failure.reason == Reason::Invalid && !failure.is_admission_denial && !is_about_immutable_field(failure)
 }
 
-fn is_about_immutable_field(failure: &Failure) -> bool {
+pub(super) fn is_about_immutable_field(failure: &Failure) -> bool {
     let phrases = ["immutable", "may not change", "updates to", "not be changed", "cannot change", "not be updated"];
     failure.reason == Reason::Invalid && phrases.iter().any(|phrase| failure.message.contains(phrase))
 }
