@@ -197,6 +197,13 @@ metadata: {name: edge-1, namespace: fleet, generation: 2}
 spec: {replicas: 3}
 status: {observedGeneration: 2, replicas: 3, readyReplicas: 3, updatedReplicas: 3, ready: true, initialized: true, conditions: [{type: Ready, status: "True"}, {type: Available, status: "True"}]}
 ---
+# Progressing: available control plane with a failed etcd member
+apiVersion: controlplane.cluster.x-k8s.io/v1beta2
+kind: KubeadmControlPlane
+metadata: {name: edge-1, namespace: fleet, generation: 2}
+spec: {replicas: 3}
+status: {observedGeneration: 2, replicas: 3, readyReplicas: 3, upToDateReplicas: 3, conditions: [{type: Available, status: "True"}, {type: EtcdClusterHealthy, status: "False", reason: NotHealthy}]}
+---
 # Progressing: control plane rolling out
 apiVersion: controlplane.cluster.x-k8s.io/v1beta1
 kind: KubeadmControlPlane

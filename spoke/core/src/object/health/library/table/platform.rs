@@ -114,6 +114,9 @@ pub(super) const CLUSTER_API: &[Row] = &[
             required: &[
                 must_be_true("Ready").by_severity().if_present(),
                 must_be_true("Available").or_progressing().if_present(),
+                // It stays Available while a minority of its members is down.
+                must_be_true("EtcdClusterHealthy").or_progressing().if_present(),
+                must_be_true("ControlPlaneComponentsHealthy").or_progressing().if_present(),
             ],
             custom: Some(upgrades::kubeadm_control_plane),
             routine: AVAILABLE,
