@@ -62,6 +62,8 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
         .await?;
     let replicas: Vec<Replica> = response.replicas.into_iter().map(Replica::from).collect();
     let has_leader = replicas.iter().any(|replica| replica.role == "leader");
+    let explained = response.blockers.iter().filter_map(|blocker| blocker.unreachable_replica);
+    let explained = Vec::from_iter(explained.map(|id| format!("{id:016x}")));
     let blockers: Vec<Blocker> = response.blockers.into_iter().map(Blocker::from).collect();
     let is_healthy = has_leader
         && !blockers.iter().any(|blocker| blocker.fault)
@@ -76,7 +78,8 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
         notes.push('\n');
         output::push_line(&mut notes, &format!("Needs action: {}", blocker.message));
     }
-    notes.extend(replicas.iter().flat_map(|replica| describe(replica, has_leader)));
+    let unexplained = replicas.iter().filter(|replica| replica.reachable || !explained.contains(&replica.replica));
+    notes.extend(unexplained.flat_map(|replica| describe(replica, has_leader)));
     notes.extend(describe_older(&replicas).into_iter().chain([backup]));
     let document = Replicas { applied_index: response.applied_index, replicas, last_backup, blockers };
     let is_text = matches!(arguments.output.format, Format::Table | Format::Wide);

@@ -26,6 +26,11 @@ pub enum Blocker {
          `{RECOVER}` on one"
     )]
     AddressUnannounced { replica: u64, listed: String, address: String },
+    #[error(
+        "replica {replica:016x} is lost, but still a member: replica {successor:016x} now has its address, {address}; \
+         unless you are moving it, run `drover hub remove {replica:016x}`"
+    )]
+    ReplicaLost { replica: u64, successor: u64, address: String },
 }
 
 /// The parts of [`Blocker::OldDirectory`], for views that show a cause and a command separately.
@@ -44,6 +49,16 @@ impl Blocker {
             Self::SourceUnavailable { .. } => "SourceUnavailable",
             Self::ReplicaCopied { .. } => "ReplicaCopied",
             Self::AddressUnannounced { .. } => "AddressUnannounced",
+            Self::ReplicaLost { .. } => "ReplicaLost",
+        }
+    }
+
+    /// The replica that does not answer because of this condition. Starting it would not help.
+    #[must_use]
+    pub fn unreachable_replica(&self) -> Option<u64> {
+        match self {
+            Self::ReplicaLost { replica, .. } => Some(*replica),
+            _ => None,
         }
     }
 

@@ -26,7 +26,7 @@ use super::status::{ObjectQueries, list_images_on_leader};
 use super::{LiveDiffs, SourceRefresher, auth, webhooks};
 use crate::leader::{CommandError, LeaderHandle};
 use crate::limits;
-use crate::replicas::{BodySync, HistorySync, Replicas, StatusSync, bodies, report_codec};
+use crate::replicas::{BodySync, HistorySync, Replicas, StatusSync, addressee, bodies, report_codec};
 use crate::runtime::spawn;
 use crate::sources::Triggers;
 use crate::spokes::SpokeCaller;
@@ -80,7 +80,7 @@ impl Peer for PeerService {
         let from = auth::require_member(&request, &self.replicas)?;
         let LogMessage { message, to } = request.into_inner();
         if to != self.replicas.own_id() {
-            return Err(Status::unavailable("this address belongs to a different replica"));
+            return Err(addressee::wrong_replica());
         }
         let answer = self.replicas.handle_raft_message(from, &message).await;
         let message = answer.ok_or_else(|| {

@@ -44,7 +44,8 @@ const FIRST_DIR_VERSION: u32 = 1;
 pub enum Error {
     #[error(
         "{0} is not a hub data directory. Create a new hub with `drover-hub init --dir {0} --advertise \
-             HOST:PORT`, or add a replica to a running hub with `drover-hub join` and a token from `drover hub add`"
+             HOST:PORT`, or add a replica to a running hub with `drover-hub join` and a token from `drover hub add`. If a \
+             replica has lost this directory, first remove that replica with `drover hub remove`"
     )]
     NotInitialised(PathBuf),
     #[error("{0} already contains a hub; start it with `drover-hub run --dir {0}`, or choose another directory")]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hub_core::sync::blocker::Blocker;
-use hub_raft::Leader;
+use hub_raft::{Leader, Member};
 use proto_wire::peer::ChangeRequest;
 use tonic::Status;
 
@@ -27,7 +27,21 @@ impl Replicas {
         let copies: BTreeMap<u64, String> = copies.map(|copy| (copy.replica, copy.address)).collect();
         blockers.extend(copies.iter().map(|(id, address)| copied(*id, address)));
         blockers.extend(self.unannounced_address());
+        blockers.extend(self.lost_replicas());
         blockers
+    }
+
+    /// The members at whose address another one answers.
+    fn lost_replicas(&self) -> Vec<Blocker> {
+        let answers =
+            |member: &Member| member.id == self.own_id() || self.status.remote().progress(member.id).is_some();
+        let (running, silent): (Vec<_>, Vec<_>) = self.members().into_iter().partition(answers);
+        let lost = silent.iter().filter_map(|member| {
+            let address = address::for_peers(&member.address);
+            let successor = running.iter().find(|other| address::for_peers(&other.address) == address)?;
+            Some(Blocker::ReplicaLost { replica: member.id, successor: successor.id, address: address.to_owned() })
+        });
+        lost.collect()
     }
 
     /// Set while this replica has a new address and knows no leader to tell.

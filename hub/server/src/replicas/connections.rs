@@ -12,14 +12,18 @@ use proto_dial::{Dialer, Identity, Tls, Trust};
 use proto_wire::peer::LogMessage;
 use proto_wire::peer::peer_client::PeerClient;
 use tokio::sync::watch;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
+use super::addressee::Addressee;
 use crate::identity::{Authority, Name};
 use crate::limits;
 
 /// The response to every request from a removed replica. Replicas compare this text, so it must not change.
 pub(crate) const REMOVED: &str = "this replica was removed from the hub";
+
+pub(crate) type Client = PeerClient<InterceptedService<Channel, Addressee>>;
 
 /// The connection pool. Clones share it.
 #[derive(Clone)]
@@ -64,7 +68,7 @@ impl PeerConnections {
         let _ = self.0.own_id.set(own_id);
     }
 
-    pub(super) fn client(&self, to: u64, address: &str, traffic: Traffic) -> Result<PeerClient<Channel>, Status> {
+    pub(super) fn client(&self, to: u64, address: &str, traffic: Traffic) -> Result<Client, Status> {
         let address = super::address::for_peers(address);
         if address.is_empty() {
             return Err(Status::unavailable(format!("replica {to:016x} has not announced its address")));
@@ -86,7 +90,8 @@ impl PeerConnections {
             }
         };
         let max = limits::REPLICA_MESSAGE_BYTES_MAX;
-        Ok(PeerClient::new(channel).max_decoding_message_size(max).max_encoding_message_size(max))
+        let client = PeerClient::with_interceptor(channel, Addressee(to));
+        Ok(client.max_decoding_message_size(max).max_encoding_message_size(max))
     }
 
     /// Connects lazily, and reconnects after a failure. Never uses a proxy: a hub's `HTTPS_PROXY` is meant for Git.

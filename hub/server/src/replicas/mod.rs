@@ -3,6 +3,7 @@
 //! The log itself is replicated by `hub_raft`, over the same connection pool.
 
 pub(crate) mod address;
+pub(crate) mod addressee;
 mod blockers;
 pub(crate) mod bodies;
 mod connections;
@@ -25,18 +26,16 @@ use hub_core::leader::wall_clock::WallClock;
 use hub_core::sync::progress::Fault;
 use hub_raft::{ChangeError, Lane, Leader, Member};
 use parking_lot::Mutex;
-use proto_wire::peer::peer_client::PeerClient;
 use proto_wire::peer::{ChangeRequest, HookRequest, HookResponse, IndexRequest};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::limits;
 use crate::status::StatusStore;
 use crate::storage::{LogReader, Raft};
 
-use connections::Traffic;
+use connections::{Client, Traffic};
 use consistency::DigestHistory;
 use readiness::NotReady;
 
@@ -264,16 +263,16 @@ impl Replicas {
     }
 
     /// A client for small requests.
-    pub(crate) fn client(&self, id: u64) -> Result<PeerClient<Channel>, Status> {
+    pub(crate) fn client(&self, id: u64) -> Result<Client, Status> {
         self.client_for(id, Traffic::Control)
     }
 
     /// A client with a new connection, for one long stream.
-    pub(crate) fn exclusive_client(&self, id: u64) -> Result<PeerClient<Channel>, Status> {
+    pub(crate) fn exclusive_client(&self, id: u64) -> Result<Client, Status> {
         self.client_for(id, Traffic::Exclusive)
     }
 
-    fn client_for(&self, id: u64, traffic: Traffic) -> Result<PeerClient<Channel>, Status> {
+    fn client_for(&self, id: u64, traffic: Traffic) -> Result<Client, Status> {
         let member = self.members().into_iter().find(|member| member.id == id);
         let member = member.ok_or_else(|| Status::unavailable(format!("replica {id:016x} is not a known member")))?;
         self.peers.client(id, &member.address, traffic)

@@ -3,6 +3,7 @@
 mod backup;
 mod ca;
 mod old_disks;
+mod replica_status;
 mod replicas;
 mod restore;
 mod restore_moved;

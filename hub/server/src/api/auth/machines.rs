@@ -7,6 +7,7 @@ use tonic::{Request, Status};
 
 use super::certificate;
 use crate::identity::{Name, Peer};
+use crate::replicas::addressee::Addressee;
 use crate::replicas::{REMOVED, Replicas};
 
 /// The certificate of the calling spoke.
@@ -33,10 +34,15 @@ fn require_replica<T>(request: &Request<T>) -> Result<u64, Status> {
     }
 }
 
-/// The id of the calling replica, which must not have been removed from the hub.
+/// The id of the calling replica, which must not have been removed from the hub, and must mean this replica.
 pub(crate) fn require_member<T>(request: &Request<T>, replicas: &Replicas) -> Result<u64, Status> {
     let id = require_replica(request)?;
-    if replicas.was_removed(id) { Err(Status::permission_denied(REMOVED)) } else { Ok(id) }
+    // First, because the replicas from before a restore know the restored one only by the id of its predecessor.
+    if replicas.was_removed(id) {
+        return Err(Status::permission_denied(REMOVED));
+    }
+    Addressee(replicas.own_id()).check(request.metadata())?;
+    Ok(id)
 }
 
 /// An interceptor that rejects other callers before their message is read.

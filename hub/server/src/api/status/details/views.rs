@@ -171,6 +171,7 @@ impl Views {
             reason: blocker.reason().into(),
             message: blocker.to_string(),
             fault: blocker.is_fault(),
+            unreachable_replica: blocker.unreachable_replica(),
         };
         blockers.into_iter().map(to_wire).collect()
     }
