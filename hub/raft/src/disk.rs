@@ -9,7 +9,7 @@ use std::sync::Arc;
 use redb::{Builder, Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 use crate::error::{DiskError, InitError, OpenError};
-use crate::format::{self, LogIdRecord, VoteRecord};
+use crate::format::{self, LogIdRecord, Malformed, VoteRecord};
 use crate::types::{Entry, LogId, Vote};
 use crate::{limits, snapshot};
 
@@ -145,7 +145,7 @@ impl Disk {
     pub(crate) fn open(dir: &Path) -> Result<Arc<Self>, OpenError> {
         let path = dir.join(FILE);
         if !path.exists() {
-            return Err(OpenError::NotInitialised { dir: dir.to_owned() });
+            return Err(OpenError::MissingLog { path });
         }
         hub_store::catch_damage(|| Self::open_file(path.clone()))
             .map_err(|damage| DiskError::database(&path, damage))?
@@ -169,14 +169,19 @@ impl Disk {
 
     pub(crate) fn with(path: PathBuf, database: Database) -> Result<Self, DiskError> {
         let mut disk = Self { path, database, replica: 0, is_bootstrap: false };
-        disk.replica = disk.record(REPLICA)?.ok_or_else(|| disk.corrupt("the replica's id is missing"))?;
+        disk.replica =
+            disk.record(REPLICA)?.ok_or_else(|| disk.malformed("the replica's id", &Malformed::Corrupt("missing")))?;
         disk.is_bootstrap = disk.record(FOUNDER)?.unwrap_or(false);
         Ok(disk)
     }
 
-    /// Builds an error that names the file and the corrupt part.
-    pub(crate) fn corrupt(&self, part: impl Into<String>) -> DiskError {
-        DiskError::Corrupt { path: self.path.clone(), problem: part.into() }
+    /// Builds an error that names the file and the part.
+    fn malformed(&self, part: &str, reason: &Malformed) -> DiskError {
+        let (path, problem) = (self.path.clone(), format!("{part} {reason}"));
+        match reason {
+            Malformed::Version(_) => DiskError::Version { path, problem },
+            Malformed::Corrupt(_) => DiskError::Corrupt { path, problem },
+        }
     }
 
     fn failed(&self, source: impl Into<redb::Error>) -> DiskError {
@@ -188,7 +193,7 @@ impl Disk {
         let table = read.open_table(META).map_err(|e| self.failed(e))?;
         let Some(bytes) = table.get(name).map_err(|e| self.failed(e))? else { return Ok(None) };
         let record = format::decode(bytes.value());
-        record.map(Some).map_err(|reason| self.corrupt(format!("the record {name:?} {reason}")))
+        record.map(Some).map_err(|reason| self.malformed(&format!("the record {name:?}"), &reason))
     }
 
     pub(crate) fn vote(&self) -> Result<Option<Vote>, DiskError> {
@@ -228,6 +233,6 @@ impl Disk {
     }
 
     fn entry(&self, index: u64, row: &[u8]) -> Result<Entry, DiskError> {
-        format::decode_entry(index, row).map_err(|reason| self.corrupt(format!("entry {index} {reason}")))
+        format::decode_entry(index, row).map_err(|reason| self.malformed(&format!("entry {index}"), &reason))
     }
 }

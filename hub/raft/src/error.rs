@@ -4,6 +4,13 @@ use std::path::PathBuf;
 
 use crate::machine::Stop;
 
+/// The remedy for a damaged directory. An older copy of it is none: a voter would forget what it has acknowledged.
+pub const REPLACE_REPLICA: &str = "replace this replica with `drover hub remove` and `drover hub add`, or run \
+    `drover hub restore` if it is the only one";
+
+/// A flipped bit can look like a later format.
+const START_LATER_VERSION: &str = "if a later version has run here, start that version; otherwise";
+
 /// The directory of a new replica could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
@@ -16,8 +23,8 @@ pub enum InitError {
 /// A replica could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("{dir} contains no hub: run `drover hub init --dir` first", dir = .dir.display())]
-    NotInitialised { dir: PathBuf },
+    #[error("the Raft log {path} is missing; {REPLACE_REPLICA}", path = .path.display())]
+    MissingLog { path: PathBuf },
     #[error("{path} is in use: another drover-hub process is using this directory", path = .path.display())]
     InUse { path: PathBuf },
     #[error(transparent)]
@@ -25,7 +32,7 @@ pub enum OpenError {
     /// Entries are missing between the snapshot and the log.
     #[error(
         "{dir}: the log starts after entry {purged}, but the newest snapshot ends at {snapshot}: a snapshot \
-             file is missing; restore the directory from a backup",
+             file is missing; {REPLACE_REPLICA}",
         dir = .dir.display()
     )]
     Gap {
@@ -36,7 +43,7 @@ pub enum OpenError {
         snapshot: u64,
     },
     /// The state in the snapshot cannot be decoded.
-    #[error("{path}: {stop}; start the version that wrote it, or a later one", path = .path.display())]
+    #[error("{path}: {stop}; {START_LATER_VERSION} {REPLACE_REPLICA}", path = .path.display())]
     Snapshot { path: PathBuf, stop: Stop },
     /// The replica stopped during recovery.
     #[error("cannot recover the Raft log: {reason}")]
@@ -68,13 +75,13 @@ pub enum DiskError {
     #[error("{path}: {cause}", path = .path.display())]
     Database { path: PathBuf, cause: Box<redb::Error> },
     #[error(
-        "the Raft log {path} is damaged ({cause}); replace this replica with `drover hub remove` and `drover hub add`, or \
-         run `drover hub restore` if it is the only one",
+        "the Raft log {path} is damaged ({cause}); {REPLACE_REPLICA}",
         path = .path.display()
     )]
     Damaged { path: PathBuf, cause: Box<redb::Error> },
-    /// The data is corrupt or was written by a later version.
-    #[error("{path}: {problem}: restore the directory from a backup, or start a later version", path = .path.display())]
+    #[error("{path}: {problem}; {START_LATER_VERSION} {REPLACE_REPLICA}", path = .path.display())]
+    Version { path: PathBuf, problem: String },
+    #[error("{path}: {problem}; {REPLACE_REPLICA}", path = .path.display())]
     Corrupt {
         path: PathBuf,
         /// The affected part and the problem.

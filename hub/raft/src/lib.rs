@@ -36,7 +36,7 @@ mod types;
 mod writer;
 
 pub use disk::{bootstrap, join};
-pub use error::{DiskError, InitError, OpenError, ProposeError};
+pub use error::{DiskError, InitError, OpenError, ProposeError, REPLACE_REPLICA};
 pub use machine::{Applied, Machine, Stop};
 pub use members::{ChangeError, Member};
 pub use network::{Lane, Network, NoPeers, SendError};

@@ -203,6 +203,9 @@ pub(crate) fn read(path: &Path) -> Result<Contents, DiskError> {
         let problem = match source.kind() {
             io::ErrorKind::InvalidData => source.to_string(),
             io::ErrorKind::UnexpectedEof => CORRUPT.to_owned(),
+            io::ErrorKind::Unsupported => {
+                return DiskError::Version { path: path.to_owned(), problem: source.to_string() };
+            }
             _ => return DiskError::io(path, source),
         };
         DiskError::Corrupt { path: path.to_owned(), problem }
@@ -217,7 +220,7 @@ fn verify(mut file: File) -> io::Result<Contents> {
     }
     if version != VERSION {
         let problem = format!("the snapshot has format version {version}, but this program supports version {VERSION}");
-        return Err(invalid(&problem));
+        return Err(io::Error::new(io::ErrorKind::Unsupported, problem));
     }
     let (start, end) = (file.stream_position()?, file.metadata()?.len().saturating_sub(DIGEST_BYTES));
     if checksum(&mut file, end)? != Digest(read_array(&mut file)?) {
@@ -294,7 +297,8 @@ mod tests {
             bad[at] ^= 1;
             fs::write(&path, bad).unwrap();
             let error = Snapshots::open(dir.path()).err().unwrap().to_string();
-            assert!(error.contains(path.to_str().unwrap()), "{error}");
+            assert!(error.contains(path.to_str().unwrap()) && error.ends_with(crate::REPLACE_REPLICA), "{error}");
+            assert_eq!(error.contains("a later version"), at == MAGIC.len(), "{error}");
         }
         for length in 0..good.len() {
             fs::write(&path, &good[..length]).unwrap();

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use common::{List, list, open, open_with, propose};
-use hub_raft::{InitError, Leader, NoPeers, OpenError, Options, ProposeError, Raft};
+use hub_raft::{InitError, Leader, NoPeers, OpenError, Options, ProposeError, REPLACE_REPLICA, Raft};
 use proto_model::limits;
 use tempfile::TempDir;
 
@@ -130,11 +130,11 @@ async fn snapshots_replace_the_log_and_survive() {
     bytes[middle] ^= 1;
     std::fs::write(&snapshot, bytes).unwrap();
     let error = open_with(&dir, frequent_snapshots()).await.err().unwrap().to_string();
-    assert!(error.contains("corrupt") && error.contains("snapshots"), "{error}");
+    assert!(error.contains("corrupt") && error.contains("snapshots") && error.ends_with(REPLACE_REPLICA), "{error}");
 
     std::fs::remove_file(&snapshot).unwrap();
     let error = open_with(&dir, frequent_snapshots()).await.err().unwrap();
-    assert!(matches!(error, OpenError::Gap { .. }), "{error}");
+    assert!(matches!(error, OpenError::Gap { .. }) && error.to_string().ends_with(REPLACE_REPLICA), "{error}");
 }
 
 /// Shuts the replica down and waits for its log to close. A task of openraft can still read the log for a moment.
@@ -257,7 +257,7 @@ async fn a_directory_is_initialized_once_and_opened_once() {
 
     let empty = tempfile::tempdir().unwrap();
     let error = Raft::open(empty.path(), List::default(), NoPeers, Options::default()).await.err().unwrap();
-    assert!(error.to_string().contains("drover hub init"), "{error}");
+    assert!(error.to_string().ends_with(&format!("log.redb is missing; {REPLACE_REPLICA}")), "{error}");
     assert_eq!(std::fs::read_dir(empty.path()).unwrap().count(), 0, "opening creates no files");
 }
 

@@ -62,7 +62,7 @@ pub enum Error {
     TooNew { dir: PathBuf, found: u32 },
     #[error("{path}: {source}")]
     File { path: PathBuf, source: io::Error },
-    #[error("{path} is corrupt ({reason}); restore it from a backup")]
+    #[error("{path} is corrupt ({reason}); {}", hub_raft::REPLACE_REPLICA)]
     Damaged { path: PathBuf, reason: String },
     #[error("cannot read {0}: {1}")]
     BadPem(&'static str, String),
