@@ -1,6 +1,7 @@
 //! The handle of one replica: open, propose, watch and shut down.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +111,10 @@ impl<M: Machine> Raft<M> {
         let links = Links { network, stop_reason: Arc::clone(&stop_reason) };
         let log = Log::new(disk, writer, Arc::clone(&snapshots));
         let raft = openraft::Raft::new(id, config, links.clone(), log, state).await;
-        let raft = raft.map_err(|error| OpenError::Stopped { reason: error.to_string() })?;
+        let raft = raft.map_err(|error| match error {
+            RaftError::Fatal(fatal) => OpenError::Stopped { reason: reason(&fatal) },
+            RaftError::APIError(error) => OpenError::Stopped { reason: error.to_string() },
+        })?;
 
         let ((lost_leader, lost), (is_leaving, leaving)) = (watch::channel(None), watch::channel(false));
         let (is_stalled, stalled) = watch::channel(false);
@@ -167,7 +171,7 @@ impl<M: Machine> Raft<M> {
     pub async fn handle(&self, from: u64, message: &[u8]) -> Option<Vec<u8>> {
         let request = PeerRequest::decode(message).ok().filter(|request| request.sender() == from)?;
         let reply = self.dispatch(request).await;
-        Some(reply.unwrap_or_else(|fatal| Reply::Stopped(fatal.to_string())).encode())
+        Some(reply.unwrap_or_else(|fatal| Reply::Stopped(reason(&fatal))).encode())
     }
 
     async fn dispatch(&self, request: PeerRequest) -> Result<Reply, Fatal> {
@@ -421,6 +425,7 @@ pub(crate) fn reason(fatal: &Fatal) -> String {
     match fatal {
         Fatal::Stopped => SHUT_DOWN.to_owned(),
         Fatal::Panicked => "a Raft task panicked".to_owned(),
-        Fatal::StorageError(error) => error.to_string(),
+        // Without the operation, which openraft prints as a Rust value.
+        Fatal::StorageError(error) => error.source().unwrap_or(error).to_string(),
     }
 }

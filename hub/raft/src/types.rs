@@ -12,7 +12,23 @@ openraft::declare_raft_types!(
         R = Response,
         NodeId = u64,
         Node = openraft::BasicNode,
+        ErrorSource = Cause,
 );
+
+/// The text of an error. openraft's default puts the name of its Rust type first.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Cause(String);
+
+impl openraft::errors::ErrorSource for Cause {
+    fn from_error<E: std::error::Error + 'static>(error: &E) -> Self {
+        Self(error.to_string())
+    }
+
+    fn from_string(message: impl ToString) -> Self {
+        Self(message.to_string())
+    }
+}
 
 /// A proposed entry.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
