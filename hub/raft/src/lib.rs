@@ -14,6 +14,7 @@
 //! openraft replicates the log and counts votes. Failure detection, pre-vote and [leader transfer](Raft::hand_over) are
 //! this crate's own.
 
+mod acknowledged;
 mod disk;
 mod election;
 mod error;

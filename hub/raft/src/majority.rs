@@ -30,7 +30,7 @@ impl MajorityCheck {
     pub(crate) fn new<N: Network>(own_id: u64, links: Links<N>) -> Self {
         let probe = move |nodes: BTreeMap<u64, BasicNode>| {
             let mut answers = JoinSet::new();
-            for (id, node) in nodes {
+            for (id, node) in nodes.into_iter().filter(|(id, _)| !links.acknowledged.has_lost_entries(*id)) {
                 // A pre-vote changes nothing, and is answered only by the replica with that id, if its disk works.
                 let (link, request) = (links.to(id, &node), PeerRequest::PreVote { from: own_id, last: None });
                 answers.spawn(async move {

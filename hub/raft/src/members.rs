@@ -20,6 +20,8 @@ pub struct Member {
     pub votes: bool,
     /// Its last replicated index. Known only on the leader.
     pub index: Option<u64>,
+    /// Whether its log has gone back, so that it counts towards no majority. Known only on the leader.
+    pub has_lost_entries: bool,
 }
 
 /// A failed membership change.
@@ -71,6 +73,7 @@ impl<M: Machine> Raft<M> {
             address: node.addr.clone(),
             votes: voters.contains(id),
             index: index(*id),
+            has_lost_entries: metrics.replication.is_some() && self.acknowledged().has_lost_entries(*id),
         };
         membership.nodes().map(member).collect()
     }

@@ -13,6 +13,7 @@ use proto_model::limits;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::acknowledged::Acknowledgements;
 use crate::message::{PeerRequest, Reply};
 use crate::raft::REMOVED;
 use crate::snapshot_transfer::{self, SnapshotFile, TransferError};
@@ -68,20 +69,19 @@ pub(crate) struct Links<N> {
     pub(crate) network: N,
     /// Set when a peer reports that this replica was removed.
     pub(crate) stop_reason: Arc<watch::Sender<Option<&'static str>>>,
+    pub(crate) acknowledged: Arc<Acknowledgements>,
 }
 
 /// The connection to one peer.
 pub(crate) struct Link<N> {
-    network: N,
-    stop_reason: Arc<watch::Sender<Option<&'static str>>>,
+    links: Links<N>,
     target: u64,
     address: String,
 }
 
 impl<N: Network> Links<N> {
     pub(crate) fn to(&self, target: u64, node: &BasicNode) -> Link<N> {
-        let (network, stop_reason) = (self.network.clone(), Arc::clone(&self.stop_reason));
-        Link { network, stop_reason, target, address: node.addr.clone() }
+        Link { links: self.clone(), target, address: node.addr.clone() }
     }
 }
 
@@ -95,9 +95,9 @@ impl<N: Network> RaftNetworkFactory<Types> for Links<N> {
 
 impl<N: Network> Link<N> {
     pub(crate) async fn call(&self, lane: Lane, rpc: PeerRequest) -> Result<Reply, SendError> {
-        let response = self.network.call(self.target, &self.address, lane, rpc.encode()).await;
+        let response = self.links.network.call(self.target, &self.address, lane, rpc.encode()).await;
         if response == Err(SendError::Removed) {
-            self.stop_reason.send_replace(Some(REMOVED));
+            self.links.stop_reason.send_replace(Some(REMOVED));
         }
         match Reply::decode(&response?) {
             Ok(Reply::Stopped(error)) => Err(SendError::Unreachable(error)),
@@ -132,10 +132,23 @@ impl<N: Network> RaftNetworkV2<Types> for Link<N> {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        let (previous, last) = (request.prev_log_id, request.last_log_id());
+        let (vote, previous, last) = (request.vote, request.prev_log_id, request.last_log_id());
+        let acknowledged = &self.links.acknowledged;
+        // Read before sending, because a concurrent request may store the entry just after this one has missed it.
+        let must_match = previous.is_some_and(|id| acknowledged.includes(self.target, vote, id.index));
         let reply = self.call_within(option.hard_ttl(), Lane::Log, PeerRequest::Append(request)).await?;
         match (reply, previous) {
-            (Reply::Appended, _) => Ok(Ok(last)),
+            (Reply::Appended, _) => {
+                if let Some(last) = last {
+                    acknowledged.record(self.target, vote, last.index);
+                }
+                Ok(Ok(last))
+            }
+            // As a conflict, the reply would still count towards the leader's majority.
+            (Reply::Conflict, _) if must_match => {
+                acknowledged.record_loss(self.target);
+                Err(SendError::Unreachable("it has lost log entries that it had acknowledged".to_owned()).into())
+            }
             (Reply::AppendedUpTo(upto), _) => Ok(Ok(upto.map(Into::into))),
             (Reply::Conflict, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
             (Reply::Outvoted(vote), _) => Ok(Err(AppendError::HigherVote(vote.into()))),

@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, Semaphore, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
+use crate::acknowledged::Acknowledgements;
 use crate::disk::{Disk, SNAPSHOTS};
 use crate::election::{Campaign, Voter, since_confirmed};
 use crate::error::{DiskError, OpenError, ProposeError};
@@ -60,6 +61,7 @@ pub struct Raft<M: Machine> {
 struct Inner<M: Machine> {
     voter: Voter<M>,
     majority: MajorityCheck,
+    acknowledged: Arc<Acknowledgements>,
     /// Set by [`Raft::hand_over`]. The election task holds the only receiver, and also ends when this is dropped.
     is_leaving: watch::Sender<bool>,
     /// Dropping this aborts the task, which would keep openraft running.
@@ -108,7 +110,7 @@ impl<M: Machine> Raft<M> {
         let (config, timing) = (Arc::new(options.config()), options.timeouts.timing());
         let (stop_reason, stop_requested) = watch::channel(None);
         let stop_reason = Arc::new(stop_reason);
-        let links = Links { network, stop_reason: Arc::clone(&stop_reason) };
+        let links = Links { network, stop_reason: Arc::clone(&stop_reason), acknowledged: Arc::default() };
         let log = Log::new(disk, writer, Arc::clone(&snapshots));
         let raft = openraft::Raft::new(id, config, links.clone(), log, state).await;
         let raft = raft.map_err(|error| match error {
@@ -124,6 +126,7 @@ impl<M: Machine> Raft<M> {
         let inner = Inner {
             voter,
             majority: MajorityCheck::new(id, links.clone()),
+            acknowledged: Arc::clone(&links.acknowledged),
             is_leaving,
             _heartbeats: heartbeats,
             applied,
@@ -250,6 +253,10 @@ impl<M: Machine> Raft<M> {
 
     pub(crate) fn majority(&self) -> &MajorityCheck {
         &self.inner.majority
+    }
+
+    pub(crate) fn acknowledged(&self) -> &Acknowledgements {
+        &self.inner.acknowledged
     }
 
     pub(crate) fn openraft(&self) -> &openraft::Raft<Types, State<M>> {

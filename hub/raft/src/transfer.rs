@@ -60,7 +60,7 @@ async fn offer<M: Machine, N: Network>(
     candidates: &BTreeSet<u64>,
 ) -> bool {
     let deadline = Instant::now() + voter.timing.answer;
-    let mut probes = voter.ask(links, state, |id| candidates.contains(&id));
+    let mut probes = voter.ask(links, state, |id| candidates.contains(&id) && !links.acknowledged.has_lost_entries(id));
     while let Ok(Some(Ok((id, reply)))) = timeout_at(deadline, probes.join_next()).await {
         let Some(node) = state.membership.get_node(&id).filter(|_| reply.is_ok()) else { continue };
         let link = links.to(id, node);

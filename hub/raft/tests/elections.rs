@@ -23,7 +23,7 @@ fn followers(hub: &Hub, leader: u64) -> Vec<u64> {
     hub.dirs.keys().copied().filter(|id| *id != leader).collect()
 }
 
-async fn wait_until(condition: impl Fn() -> bool) {
+pub(crate) async fn wait_until(condition: impl Fn() -> bool) {
     let polled = async {
         while !condition() {
             sleep(Duration::from_millis(10)).await;

@@ -5,9 +5,10 @@
 use crate::common;
 
 use common::list;
-use hub_raft::{ChangeError, Leader, Options, ProposeError};
+use hub_raft::{ChangeError, Leader, Options, ProposeError, Timeouts};
 use tokio::time::timeout;
 
+use crate::elections::wait_until;
 use crate::hub::{Hub, NOWHERE, TIMEOUT, numbers};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -131,4 +132,36 @@ async fn no_change_leaves_the_hub_without_a_majority() {
     hub.change(async |leader| leader.remove(lost).await).await;
     hub.propose(1).await;
     assert_eq!((hub.agreed().await, hub.leader().await.members().len()), (vec![1], 2));
+}
+
+/// With these timeouts, a busy machine causes no election, after which the follower would catch up.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_on_an_old_copy_of_its_log_is_named_and_counts_for_no_majority() {
+    let hub = Hub::of(3, Options { timeouts: Timeouts::Regions, ..Options::default() }).await;
+    let leader = hub.leader().await;
+    let followers = Vec::from_iter(hub.dirs.keys().copied().filter(|id| *id != leader.id()));
+    let (healthy, reverted) = (followers[0], followers[1]);
+    let log = hub.dirs[&reverted].join("log.redb");
+    let restart_on = async |content: Option<Vec<u8>>| {
+        hub.stop(reverted).await;
+        let previous = std::fs::read(&log).unwrap();
+        // A new file, because a task of the stopped replica may still have the old one open.
+        std::fs::remove_file(&log).unwrap();
+        std::fs::write(&log, content.as_ref().unwrap_or(&previous)).unwrap();
+        hub.start(reverted).await;
+        previous
+    };
+    let named = || Vec::from_iter(leader.members().iter().filter(|one| one.has_lost_entries).map(|one| one.id));
+
+    let old = restart_on(None).await;
+    hub.propose(1).await;
+    assert_eq!((hub.agreed().await, named()), (vec![1], vec![]), "catching up is no loss");
+    wait_until(|| leader.members().windows(2).all(|pair| pair[0].index == pair[1].index)).await;
+    let newest = restart_on(Some(old)).await;
+    wait_until(|| named() == [reverted]).await;
+    hub.propose(2).await;
+    assert_eq!(leader.remove(healthy).await, Err(ChangeError::NoMajority(vec![reverted])));
+
+    restart_on(Some(newest)).await;
+    assert_eq!((hub.agreed().await, named()), (vec![1, 2], vec![]));
 }

@@ -14,6 +14,11 @@ pub enum Fault {
     DirectoryLost,
     #[error("its disk does not complete writes; check the volume of its data directory")]
     DiskStalled,
+    #[error(
+        "its log has gone back, as on an older copy of its directory, so it counts towards no majority; replace it with \
+         `drover hub remove` and `drover hub add`"
+    )]
+    LogReverted,
     #[error("no leader is reachable; a majority of the replicas must be running and connected")]
     NoLeader,
     #[error("it has stopped applying the log; check its disk and CPU, and that the leader can connect to it")]
@@ -34,6 +39,8 @@ pub struct Sample {
     /// The age of a test write that has not returned.
     pub disk_wait_millis: u64,
     pub is_directory_lost: bool,
+    /// Whether the leader has found that its log lacks entries that it had acknowledged.
+    pub has_lost_entries: bool,
     pub applied_index: u64,
     /// The highest that another replica reports.
     pub newest_index: u64,
@@ -58,6 +65,9 @@ impl ProgressTracker {
         self.applied_index = sample.applied_index;
         if sample.is_directory_lost {
             return Some(Fault::DirectoryLost);
+        }
+        if sample.has_lost_entries {
+            return Some(Fault::LogReverted);
         }
         let faults = [
             (Fault::DiskStalled, sample.disk_wait_millis, limits::DISK_STALL_SECS),
@@ -94,6 +104,7 @@ mod tests {
             |applied_index| Sample { has_leader: true, applied_index, newest_index: 9_000, ..Sample::default() };
         assert!((1..=10).all(|step| tracker.sample(behind(step), step * 14_000).is_none()));
         assert_eq!(tracker.sample(behind(10), 155_000), Some(Fault::LogStalled));
+        assert_eq!(tracker.sample(Sample { has_lost_entries: true, ..behind(10) }, 155_500), Some(Fault::LogReverted));
         assert_eq!(tracker.sample(behind(9_000), 156_000), None);
         assert_eq!(tracker.sample(behind(9_000), 900_000), None, "the hub is idle");
         let leaderless = Sample { has_leader: false, ..behind(9_000) };

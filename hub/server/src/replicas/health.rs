@@ -66,6 +66,7 @@ impl Replicas {
             has_leader,
             disk_wait_millis,
             is_directory_lost,
+            has_lost_entries: self.has_lost_entries(self.own_id()),
             applied_index: self.log().state().index,
             newest_index,
         }

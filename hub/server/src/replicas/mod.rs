@@ -13,6 +13,7 @@ mod history_sync;
 mod join;
 mod learners;
 mod legacy_query;
+mod links;
 pub(crate) mod readiness;
 pub(crate) mod report_codec;
 mod status_sync;

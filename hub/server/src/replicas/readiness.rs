@@ -47,6 +47,17 @@ impl Replicas {
         let is_fault = matches!(reason, Some(NotReady::Faulty(_)));
         peer::Readiness { reason: reason.map(|reason| reason.to_string()).unwrap_or_default(), is_fault }
     }
+
+    /// `None` if the replica is unreachable, or too old to report it.
+    pub(crate) fn readiness_of(&self, id: u64) -> Option<peer::Readiness> {
+        if id == self.own_id() {
+            return Some(self.readiness_message());
+        }
+        let reported = self.status.remote().readiness(id)?;
+        // The replica does not learn of the loss if its old log lacks the leader's address, or its release is older.
+        let reverted = peer::Readiness { reason: Fault::LogReverted.to_string(), is_fault: true };
+        Some(if self.has_lost_entries(id) { reverted } else { reported })
+    }
 }
 
 struct ReadinessTask {
@@ -68,6 +79,9 @@ impl ReadinessTask {
     async fn run(&self) {
         loop {
             while let Err(reason) = self.check_log().await {
+                if matches!(reason, NotReady::Faulty(_)) && *self.replicas.readiness.lock() != Err(reason) {
+                    warn!("not ready: {reason}");
+                }
                 self.set(Err(reason));
                 tokio::time::sleep(RETRY_DELAY).await;
             }

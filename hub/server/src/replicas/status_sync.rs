@@ -77,6 +77,7 @@ impl StatusSync {
                     readiness: Some(self.replicas.readiness_message()),
                     address: self.replicas.own_address(),
                     copies: self.replicas.copies(),
+                    links: self.replicas.own_links(),
                 };
                 if out.send(Ok(memory)).await.is_err() {
                     return;
@@ -169,6 +170,7 @@ impl StatusSync {
             self.status.remote().set_level(id, memory.level);
             self.status.remote().set_readiness(id, memory.readiness);
             self.status.remote().set_addresses(id, memory.address, memory.copies);
+            self.status.remote().set_links(id, memory.links);
             if memory.unix_millis > 0 {
                 self.status.remote().set_clock(id, memory.unix_millis);
             }

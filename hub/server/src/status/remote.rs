@@ -8,7 +8,7 @@ use hub_core::state::SessionId;
 use hub_views::status::Connection;
 use parking_lot::Mutex;
 use proto_model::{Digest, Report};
-use proto_wire::peer::{ChangeRequest, Readiness};
+use proto_wire::peer::{ChangeRequest, Link, Readiness};
 
 use super::{ChangeLog, RECONNECT_GRACE, SourceState};
 use crate::runtime::unix_millis;
@@ -72,6 +72,7 @@ struct ReplicaStatus {
     address: Option<String>,
     /// The announcements from copies of replicas that it refuses.
     copies: Vec<ChangeRequest>,
+    links: Vec<Link>,
 }
 
 fn stream_count(snapshot: Option<&ClusterSnapshot>) -> u64 {
@@ -167,6 +168,16 @@ impl RemoteStatus {
         self.replicas.lock().values().flat_map(|status| status.copies.clone()).collect()
     }
 
+    pub(crate) fn set_links(&self, replica: u64, links: Vec<Link>) {
+        self.replicas.lock().entry(replica).or_default().links = links;
+    }
+
+    /// Each with the id of the replica that reports it.
+    pub(crate) fn links(&self) -> Vec<(u64, Link)> {
+        let all = self.replicas.lock();
+        all.iter().flat_map(|(id, status)| status.links.iter().map(move |link| (*id, *link))).collect()
+    }
+
     /// The highest fleet level that a replica supports; `None` if it is unreachable.
     pub(crate) fn level(&self, replica: u64) -> Option<u32> {
         let all = self.replicas.lock();
@@ -194,6 +205,7 @@ impl RemoteStatus {
             status.readiness = None;
             status.address = None;
             status.copies.clear();
+            status.links.clear();
             // This is called after each attempt to reconnect.
             if std::mem::take(&mut status.streams) == 0 {
                 return;

@@ -127,11 +127,7 @@ impl Views {
             let here = || (caller.state.index, self.status.connected_count() as u64);
             let (applied_index, clusters) = if is_own { here() } else { progress.unwrap_or_default() };
             let (peer_address, advertised) = crate::replicas::address::split(&member.address);
-            let readiness = if is_own {
-                Some(self.replicas.readiness_message())
-            } else {
-                self.status.remote().readiness(member.id)
-            };
+            let readiness = self.replicas.readiness_of(member.id);
             let clock_skew_millis = self.replicas.clock_skew_millis(member.id);
             let is_skewed = clock_skew_millis.is_some_and(|skew| skew.unsigned_abs() > SKEW_MILLIS_MAX);
             wire::Replica {
