@@ -78,6 +78,8 @@ pub const LEADER_LOST_SECS: u64 = 5;
 pub const DISK_STALL_SECS: u64 = 5;
 /// So is one that applies no entry for this long while another replica has more.
 pub const APPLY_STALL_SECS: u64 = 15;
+/// A replica whose newest status is this old on another replica is slow.
+pub const REPLICA_SLOW_SECS: u64 = 15;
 
 /// Lifetime of an operator's certificate.
 pub const OPERATOR_CERTIFICATE_SECS: u64 = 365 * 24 * 3600;

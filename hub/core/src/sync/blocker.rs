@@ -31,6 +31,12 @@ pub enum Blocker {
          unless you are moving it, run `drover hub remove {replica:016x}`"
     )]
     ReplicaLost { replica: u64, successor: u64, address: String },
+    /// The delay does not show which of the two causes it.
+    #[error(
+        "replica {replica:016x} is slow, as seen from replica {observer:016x}: its newest status there is {age_secs}s old; \
+         check the CPU of both, and the network between them"
+    )]
+    ReplicaSlow { replica: u64, observer: u64, age_secs: u64 },
 }
 
 /// The parts of [`Blocker::OldDirectory`], for views that show a cause and a command separately.
@@ -50,6 +56,7 @@ impl Blocker {
             Self::ReplicaCopied { .. } => "ReplicaCopied",
             Self::AddressUnannounced { .. } => "AddressUnannounced",
             Self::ReplicaLost { .. } => "ReplicaLost",
+            Self::ReplicaSlow { .. } => "ReplicaSlow",
         }
     }
 

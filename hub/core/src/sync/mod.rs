@@ -10,3 +10,4 @@ pub mod receipts;
 pub mod resync;
 pub mod session;
 mod target;
+pub mod transit;

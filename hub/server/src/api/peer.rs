@@ -184,7 +184,7 @@ impl Peer for PeerService {
     async fn remember(&self, request: Request<RememberRequest>) -> RpcResult<Self::RememberStream> {
         auth::require_member(&request, &self.replicas)?;
         let (out, updates) = mpsc::channel(1);
-        spawn(self.status_sync.clone().send(request.into_inner(), out));
+        spawn(self.status_sync.clone().send(request.into_inner(), Instant::now(), out));
         Ok(Response::new(ReceiverStream::new(updates)))
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use hub_core::limits::REPLICA_SLOW_SECS;
 use hub_core::sync::blocker::Blocker;
 use hub_raft::{Leader, Member};
 use proto_wire::peer::ChangeRequest;
@@ -28,7 +29,13 @@ impl Replicas {
         blockers.extend(copies.iter().map(|(id, address)| copied(*id, address)));
         blockers.extend(self.unannounced_address());
         blockers.extend(self.lost_replicas());
+        blockers.extend(self.others().iter().filter_map(|member| self.slow_replica(member.id)));
         blockers
+    }
+
+    fn slow_replica(&self, replica: u64) -> Option<Blocker> {
+        let age_secs = self.status.remote().age_secs(replica)?;
+        (age_secs >= REPLICA_SLOW_SECS).then(|| Blocker::ReplicaSlow { replica, observer: self.own_id(), age_secs })
     }
 
     /// The members at whose address another one answers.

@@ -1,10 +1,11 @@
 //! Streams unreplicated status between replicas, so that each of them can answer for the whole fleet.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hub_core::planner::PlannerInputs;
 use hub_core::state::LEVEL;
+use hub_core::sync::transit::Transit;
 use hub_views::status::Connection;
 use prost::Message as _;
 use proto_wire::peer::{ClusterMemory, Memory, RememberRequest, SourceMemory};
@@ -42,8 +43,14 @@ impl StatusSync {
         Self { log: replicas.log(), status, replicas, stop }
     }
 
-    /// Sends the full status and then every change, until the receiver disconnects or the hub stops.
-    pub(crate) async fn send(self, request: RememberRequest, out: mpsc::Sender<Result<Memory, Status>>) {
+    /// Sends the full status and then every change, until the receiver disconnects or the hub stops. The receiver must
+    /// not hear of the stream before it `began`.
+    pub(crate) async fn send(
+        self,
+        request: RememberRequest,
+        began: Instant,
+        out: mpsc::Sender<Result<Memory, Status>>,
+    ) {
         let (mut changes, mut leader, mut stop) = (self.status.changes(), self.replicas.leader(), self.stop.clone());
         let (mut applied, mut sent) = (self.log.subscribe(), 0);
         loop {
@@ -78,6 +85,7 @@ impl StatusSync {
                     address: self.replicas.own_address(),
                     copies: self.replicas.copies(),
                     links: self.replicas.own_links(),
+                    stream_millis: Some(began.elapsed().as_millis() as u64),
                 };
                 if out.send(Ok(memory)).await.is_err() {
                     return;
@@ -160,6 +168,8 @@ impl StatusSync {
         let mut client = self.replicas.client_for(id, connections::Traffic::Status)?;
         let mut stream =
             with_timeout(client.remember(RememberRequest { accepts_amendments: true })).await?.into_inner();
+        let began = Instant::now();
+        let mut transit = Transit::default();
         while let Some(memory) = stream.message().await? {
             let clusters = memory.clusters.iter().map(|one| Ok((one.cluster.clone(), decode_cluster(one)?)));
             let clusters = clusters.collect::<Result<Vec<_>, Status>>()?;
@@ -172,7 +182,9 @@ impl StatusSync {
             self.status.remote().set_addresses(id, memory.address, memory.copies);
             self.status.remote().set_links(id, memory.links);
             if memory.unix_millis > 0 {
-                self.status.remote().set_clock(id, memory.unix_millis);
+                let received = began.elapsed().as_millis() as u64;
+                let delay_millis = memory.stream_millis.map_or(0, |sent| transit.delay_millis(sent, received));
+                self.status.remote().set_clock(id, memory.unix_millis, delay_millis);
             }
             if let Some(inputs) = PlannerInputs::decode(&memory.around) {
                 self.status.set_planner_inputs(&inputs);

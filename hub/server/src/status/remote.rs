@@ -65,14 +65,28 @@ struct ReplicaStatus {
     digest: Option<StateDigest>,
     /// The highest fleet level that it supports.
     level: u32,
-    /// Its clock in its last message, and when that arrived. A jump of this replica's clock thus shows at once.
-    clock: Option<(u64, Instant)>,
+    clock: Option<Clock>,
     readiness: Option<Readiness>,
     /// The addresses with which its process runs.
     address: Option<String>,
     /// The announcements from copies of replicas that it refuses.
     copies: Vec<ChangeRequest>,
     links: Vec<Link>,
+}
+
+/// A replica's clock in its last message. Its age is measured on the monotonic clock, so a jump of this replica's clock
+/// shows at once.
+#[derive(Clone, Copy, Debug)]
+struct Clock {
+    unix_millis: u64,
+    delay_millis: u64,
+    received: Instant,
+}
+
+impl Clock {
+    fn age_millis(self) -> u64 {
+        self.delay_millis + self.received.elapsed().as_millis() as u64
+    }
 }
 
 fn stream_count(snapshot: Option<&ClusterSnapshot>) -> u64 {
@@ -133,14 +147,20 @@ impl RemoteStatus {
         self.replicas.lock().entry(replica).or_default().level = level;
     }
 
-    pub(crate) fn set_clock(&self, replica: u64, unix_millis: u64) {
-        self.replicas.lock().entry(replica).or_default().clock = Some((unix_millis, Instant::now()));
+    pub(crate) fn set_clock(&self, replica: u64, unix_millis: u64, delay_millis: u64) {
+        let clock = Clock { unix_millis, delay_millis, received: Instant::now() };
+        self.replicas.lock().entry(replica).or_default().clock = Some(clock);
     }
 
     /// The Unix milliseconds that a reachable replica's clock shows now.
     pub(crate) fn clock(&self, replica: u64) -> Option<u64> {
-        let (unix_millis, at) = self.replicas.lock().get(&replica)?.clock?;
-        Some(unix_millis + at.elapsed().as_millis() as u64)
+        let clock = self.replicas.lock().get(&replica)?.clock?;
+        Some(clock.unix_millis + clock.age_millis())
+    }
+
+    /// The time since a reachable replica sent the status that is stored here.
+    pub(crate) fn age_secs(&self, replica: u64) -> Option<u64> {
+        Some(self.replicas.lock().get(&replica)?.clock?.age_millis() / 1_000)
     }
 
     pub(crate) fn set_readiness(&self, replica: u64, readiness: Option<Readiness>) {
@@ -304,6 +324,15 @@ mod tests {
         assert_eq!([after(Vec::new()), after(attached(2, true))], [0, 1]);
         remote.forget_cluster("a");
         assert_eq!(after(Vec::new()), 0);
+    }
+
+    #[test]
+    fn a_delayed_message_is_old_but_shows_the_right_time() {
+        let remote = RemoteStatus::default();
+        let before = unix_millis();
+        remote.set_clock(1, before - 36_000, 36_000);
+        assert!(remote.age_secs(1) >= Some(36));
+        assert!(remote.clock(1).unwrap().abs_diff(unix_millis()) < 30_000);
     }
 
     #[test]
