@@ -80,6 +80,8 @@ pub const DISK_STALL_SECS: u64 = 5;
 pub const APPLY_STALL_SECS: u64 = 15;
 /// A replica whose newest status is this old on another replica is slow.
 pub const REPLICA_SLOW_SECS: u64 = 15;
+/// How long a replica must fail to reach a running one. It outlasts the time in which all notice a start or a stop.
+pub const LINK_BROKEN_SECS: u64 = 8;
 
 /// Lifetime of an operator's certificate.
 pub const OPERATOR_CERTIFICATE_SECS: u64 = 365 * 24 * 3600;

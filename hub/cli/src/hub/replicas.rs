@@ -91,7 +91,10 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
 fn describe(replica: &Replica, has_leader: bool) -> impl Iterator<Item = String> {
     // Without a leader nothing can be removed, and the replica that answered may be the one that is cut off.
     let unreachable = (has_leader && !replica.reachable).then(|| {
-        format!("does not answer; start it, or if its data is lost, run `drover hub remove {}`", replica.replica)
+        format!(
+            "does not answer; start it or check the network to it, or if its data is lost, run `drover hub remove {}`",
+            replica.replica
+        )
     });
     let not_voting = replica.not_voting_reason.as_ref().map(|reason| format!("does not vote: {reason}"));
     let not_ready = replica.not_ready_reason.as_ref().map(|reason| format!("is not ready: {reason}"));

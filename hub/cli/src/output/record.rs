@@ -87,7 +87,8 @@ pub struct Replicas {
 /// A condition that keeps the hub from deploying, or endangers its majority.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Blocker {
-    /// One of: OldDirectory, AwaitingResume, SourceUnavailable, ReplicaCopied, AddressUnannounced, ReplicaLost, ReplicaSlow. Releases may add codes.
+    /// One of: OldDirectory, AwaitingResume, SourceUnavailable, ReplicaCopied, AddressUnannounced, ReplicaLost,
+    /// ReplicaSlow, LinkBroken. Releases may add codes.
     pub reason: String,
     /// The cause and the next step.
     pub message: String,

@@ -37,6 +37,11 @@ pub enum Blocker {
          check the CPU of both, and the network between them"
     )]
     ReplicaSlow { replica: u64, observer: u64, age_secs: u64 },
+    #[error(
+        "replica {from:016x} cannot connect to replica {to:016x}, which is running; check that {address} resolves on the \
+         first one's machine, and the routes and firewalls between them"
+    )]
+    LinkBroken { from: u64, to: u64, address: String },
 }
 
 /// The parts of [`Blocker::OldDirectory`], for views that show a cause and a command separately.
@@ -57,6 +62,7 @@ impl Blocker {
             Self::AddressUnannounced { .. } => "AddressUnannounced",
             Self::ReplicaLost { .. } => "ReplicaLost",
             Self::ReplicaSlow { .. } => "ReplicaSlow",
+            Self::LinkBroken { .. } => "LinkBroken",
         }
     }
 
@@ -64,7 +70,7 @@ impl Blocker {
     #[must_use]
     pub fn unreachable_replica(&self) -> Option<u64> {
         match self {
-            Self::ReplicaLost { replica, .. } => Some(*replica),
+            Self::ReplicaLost { replica, .. } | Self::LinkBroken { to: replica, .. } => Some(*replica),
             _ => None,
         }
     }

@@ -3,6 +3,7 @@
 pub mod admission;
 pub mod blocker;
 pub mod field_requests;
+pub mod links;
 mod notices;
 pub mod progress;
 pub mod rebalance;

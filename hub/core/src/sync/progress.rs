@@ -21,6 +21,8 @@ pub enum Fault {
     LogReverted,
     #[error("no leader is reachable; a majority of the replicas must be running and connected")]
     NoLeader,
+    #[error("the hub has a leader, but this replica is cut off from it; check the network between the two")]
+    CutOff,
     #[error("it has stopped applying the log; check its disk and CPU, and that the leader can connect to it")]
     LogStalled,
 }
@@ -28,7 +30,7 @@ pub enum Fault {
 impl Fault {
     #[must_use]
     pub fn is_stall(self) -> bool {
-        self != Self::NoLeader
+        !matches!(self, Self::NoLeader | Self::CutOff)
     }
 }
 
@@ -36,6 +38,8 @@ impl Fault {
 pub struct Sample {
     /// Whether it leads, or knows the leader and can connect to it.
     pub has_leader: bool,
+    /// Whether it reaches another replica that is ready, and thus has a leader.
+    pub has_ready_peer: bool,
     /// The age of a test write that has not returned.
     pub disk_wait_millis: u64,
     pub is_directory_lost: bool,
@@ -69,9 +73,10 @@ impl ProgressTracker {
         if sample.has_lost_entries {
             return Some(Fault::LogReverted);
         }
+        let leaderless = if sample.has_ready_peer { Fault::CutOff } else { Fault::NoLeader };
         let faults = [
             (Fault::DiskStalled, sample.disk_wait_millis, limits::DISK_STALL_SECS),
-            (Fault::NoLeader, now_millis - self.led_at, limits::LEADER_LOST_SECS),
+            (leaderless, now_millis - self.led_at, limits::LEADER_LOST_SECS),
             (Fault::LogStalled, now_millis - self.advanced_at, limits::APPLY_STALL_SECS),
         ];
         faults.into_iter().find(|(_, millis, limit_secs)| *millis >= limit_secs * 1_000).map(|(fault, ..)| fault)
@@ -110,6 +115,7 @@ mod tests {
         let leaderless = Sample { has_leader: false, ..behind(9_000) };
         assert_eq!(tracker.sample(leaderless, 904_000), None);
         assert_eq!(tracker.sample(leaderless, 905_000), Some(Fault::NoLeader));
+        assert_eq!(tracker.sample(Sample { has_ready_peer: true, ..leaderless }, 905_500), Some(Fault::CutOff));
         assert_eq!(tracker.sample(Sample { disk_wait_millis: 5_000, ..leaderless }, 906_000), Some(Fault::DiskStalled));
         assert_eq!(
             tracker.sample(Sample { is_directory_lost: true, ..leaderless }, 907_000),

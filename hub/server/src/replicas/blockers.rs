@@ -29,6 +29,7 @@ impl Replicas {
         blockers.extend(copies.iter().map(|(id, address)| copied(*id, address)));
         blockers.extend(self.unannounced_address());
         blockers.extend(self.lost_replicas());
+        blockers.extend(self.broken_links());
         blockers.extend(self.others().iter().filter_map(|member| self.slow_replica(member.id)));
         blockers
     }

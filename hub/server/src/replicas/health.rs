@@ -1,4 +1,4 @@
-//! Samples this replica's progress and clock, for `hub_core::sync::progress` and `hub_core::leader::wall_clock`.
+//! Samples this replica's progress, links and clock, for `hub_core`'s `sync` and `leader::wall_clock`.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hub_core::leader::wall_clock::{Clocks, Reading, Trust};
+use hub_core::sync::links::LinkTracker;
 use hub_core::sync::progress::{Fault, Peer, ProgressTracker, Sample, has_better_peer};
 use hub_raft::Leader;
 use parking_lot::Mutex;
@@ -34,7 +35,10 @@ impl Replicas {
         // The runtime would wait for a hung task of its blocking pool when the process stops.
         std::thread::spawn(move || probe_disk(&DataDir::new(data_dir), &shared));
         let mut tracker = ProgressTracker::default();
+        let mut links = LinkTracker::default();
         for count in 0..u64::MAX {
+            let broken = links.sample(self.own_id(), &self.link_states(), count * INTERVAL_MILLIS);
+            *self.broken_links.lock() = broken;
             let disk_wait_millis =
                 disk.wait.lock().as_mut().map_or(0, |wait| std::mem::replace(wait, *wait + INTERVAL_MILLIS));
             let sample = self.sample(disk_wait_millis, disk.is_directory_lost.load(Ordering::Relaxed));
@@ -62,8 +66,10 @@ impl Replicas {
             Leader::Unknown => false,
         };
         let newest_index = self.others().iter().filter_map(|member| index_of(member.id)).max().unwrap_or_default();
+        let is_ready = |id| self.status.remote().readiness(id).is_some_and(|readiness| readiness.reason.is_empty());
         Sample {
             has_leader,
+            has_ready_peer: self.others().iter().any(|member| is_ready(member.id)),
             disk_wait_millis,
             is_directory_lost,
             has_lost_entries: self.has_lost_entries(self.own_id()),

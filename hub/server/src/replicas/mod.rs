@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use hub_core::leader::wall_clock::WallClock;
+use hub_core::sync::links::Link;
 use hub_core::sync::progress::Fault;
 use hub_raft::{ChangeError, Lane, Leader, Member};
 use parking_lot::Mutex;
@@ -56,6 +57,7 @@ pub(crate) struct Replicas {
     addresses: Vec<String>,
     peer_address: Option<String>,
     copies: Arc<Mutex<blockers::Copies>>,
+    broken_links: Arc<Mutex<Vec<Link>>>,
     digests: Arc<DigestHistory>,
     status: Arc<StatusStore>,
     fault: watch::Sender<Option<Fault>>,
@@ -81,6 +83,7 @@ impl Replicas {
             addresses,
             peer_address,
             copies: Arc::default(),
+            broken_links: Arc::default(),
             digests: Arc::default(),
             status,
             fault: watch::Sender::default(),

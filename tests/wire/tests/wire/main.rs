@@ -86,6 +86,7 @@ mod rendering;
 mod replica_admission;
 mod replica_faults;
 mod replica_health;
+mod replica_links;
 mod replicas;
 mod restart;
 mod rollback;
