@@ -87,6 +87,7 @@ mod replica_admission;
 mod replica_faults;
 mod replica_health;
 mod replica_links;
+mod replica_storage;
 mod replicas;
 mod restart;
 mod rollback;
