@@ -101,7 +101,9 @@ impl<M: Machine> Voter<M> {
         // openraft's own lease is longer, and a leader never gives it up. It waives the lease for a request that is
         // marked as a transfer from the current leader.
         let state = self.state().await?;
-        request.leadership_transfer_from = (state.renewed.elapsed() > self.timing.lease).then_some(state.vote);
+        if state.renewed.elapsed() > self.timing.lease {
+            request.leadership_transfer_from = Some(state.vote);
+        }
         self.raft.vote(request).await.map(Into::into).map_err(|RaftError::Fatal(fatal)| fatal)
     }
 

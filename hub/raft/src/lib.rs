@@ -11,8 +11,8 @@
 //! A single-replica hub runs the same code with one voter. Further replicas are [added](Raft::add_learner) as learners
 //! and then [promoted](Raft::promote). The caller provides the [`Network`], with its connections and certificates.
 //!
-//! openraft replicates the log and counts votes. Failure detection, pre-vote and [leader transfer](Raft::hand_over) are
-//! this crate's own.
+//! openraft replicates the log, counts votes and [transfers leadership](Raft::hand_over). Failure detection, pre-vote and
+//! the choice of a successor are this crate's own.
 
 mod acknowledged;
 mod disk;

@@ -49,6 +49,9 @@ enum Head {
     Vote {
         vote: VoteRecord,
         last: Option<LogIdRecord>,
+        /// The vote of the leader that has asked for this election. Releases before 0.6.0 ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        transfer_from: Option<VoteRecord>,
     },
     /// Followed by the snapshot file's bytes from `offset`.
     Snapshot {
@@ -127,7 +130,11 @@ impl PeerRequest {
                 framed(&head, rows.iter().map(Vec::as_slice))
             }
             Self::Vote(vote) => {
-                let head = Head::Vote { vote: vote.vote.into(), last: vote.last_log_id.map(Into::into) };
+                let head = Head::Vote {
+                    vote: vote.vote.into(),
+                    last: vote.last_log_id.map(Into::into),
+                    transfer_from: vote.leadership_transfer_from.map(Into::into),
+                };
                 framed(&head, [])
             }
             Self::Snapshot(part) => {
@@ -165,7 +172,11 @@ impl PeerRequest {
                     leader_commit: committed.map(Into::into),
                 })
             }
-            Head::Vote { vote, last } => Self::Vote(VoteRequest::new(vote.into(), last.map(Into::into))),
+            Head::Vote { vote, last, transfer_from } => Self::Vote(VoteRequest {
+                vote: vote.into(),
+                last_log_id: last.map(Into::into),
+                leadership_transfer_from: transfer_from.map(Into::into),
+            }),
             Head::Snapshot { vote, last, membership, offset, done } => {
                 let meta = snapshot::meta(last.into(), StoredMembership::from(membership));
                 let (vote, data) = (vote.into(), rest.to_vec());
@@ -298,6 +309,19 @@ mod tests {
         let encoded = requests.iter().map(PeerRequest::encode).chain(replies.iter().map(Reply::encode));
         let text: String = encoded.map(|bytes| format!("{}\n", bytes.escape_ascii())).collect();
         assert!(text == include_str!("../tests/election-messages-v1.txt"), "messages are now written as\n{text}");
+    }
+
+    #[test]
+    fn older_releases_read_the_vote_request_of_a_transfer() {
+        #[derive(Debug, PartialEq, Deserialize)]
+        enum ReleasedHead {
+            Vote { vote: VoteRecord, last: Option<LogIdRecord> },
+        }
+        let (vote, leader) = (Vote::new(4, 2), Vote::new_committed(3, 9));
+        let request = VoteRequest { vote, last_log_id: Some(id(6)), leadership_transfer_from: Some(leader) };
+        let bytes = PeerRequest::Vote(request.clone()).encode();
+        assert!(matches!(PeerRequest::decode(&bytes).unwrap(), PeerRequest::Vote(found) if found == request));
+        assert_eq!(decode(&bytes[4..]), Ok(ReleasedHead::Vote { vote: vote.into(), last: Some(id(6).into()) }));
     }
 
     #[test]

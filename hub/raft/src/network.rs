@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
-use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
+};
 use openraft::{BasicNode, ErrorSubject, ErrorVerb, RaftNetworkFactory, RaftNetworkV2, StorageError};
 use proto_model::limits;
 use tokio::sync::watch;
@@ -184,6 +187,21 @@ impl<N: Network> RaftNetworkV2<Types> for Link<N> {
             Reply::Voted { vote, last, is_granted } => {
                 Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), is_granted))
             }
+            other => Err(unexpected(&other).into()),
+        }
+    }
+
+    /// Only the successor is told. The other voters learn of the transfer from its request for their votes.
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        if *request.to_node_id() != self.target {
+            return Ok(Ok(()));
+        }
+        match self.call_within(option.hard_ttl(), Lane::Votes, PeerRequest::Transfer(*request.from_leader())).await? {
+            Reply::Granted => Ok(Ok(())),
             other => Err(unexpected(&other).into()),
         }
     }

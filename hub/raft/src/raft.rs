@@ -179,6 +179,7 @@ impl<M: Machine> Raft<M> {
 
     async fn dispatch(&self, request: PeerRequest) -> Result<Reply, Fatal> {
         let (raft, voter) = (self.openraft(), &self.inner.voter);
+        let is_leaving = *self.inner.is_leaving.borrow();
         match request {
             PeerRequest::Append(request) => match raft.append_entries(request).await {
                 Ok(response) => Ok(response.into()),
@@ -186,8 +187,12 @@ impl<M: Machine> Raft<M> {
             },
             PeerRequest::Vote(request) => voter.vote(request).await,
             PeerRequest::Snapshot(part) => self.receive(part).await,
+            // From its own leader, a pre-vote is a probe for a successor or for a majority.
+            PeerRequest::PreVote { from, .. } if is_leaving && *self.inner.leader.borrow() == Leader::Other(from) => {
+                Ok(Reply::Stopped("it is stopping".to_owned()))
+            }
             PeerRequest::PreVote { last, .. } => voter.pre_vote(last).await,
-            PeerRequest::Transfer(_) if *self.inner.is_leaving.borrow() => Ok(Reply::Refused),
+            PeerRequest::Transfer(_) if is_leaving => Ok(Reply::Refused),
             PeerRequest::Transfer(vote) => transfer::accept(voter, vote).await,
         }
     }

@@ -143,7 +143,12 @@ async fn a_leader_without_a_majority_releases_its_followers() {
 /// With these timeouts, only a transfer can explain a new leader while the old one is running.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_hands_over_in_one_election_and_loses_no_write() {
-    let hub = Hub::of(3, Options { timeouts: Timeouts::Regions, ..Options::default() }).await;
+    // Five voters need the vote of a follower whose lease still runs.
+    tokio::join!(hand_over_during_writes(3), hand_over_during_writes(5));
+}
+
+async fn hand_over_during_writes(voters: usize) {
+    let hub = Hub::of(voters, Options { timeouts: Timeouts::Regions, ..Options::default() }).await;
     let (id, term) = leadership(&hub).await;
     let leader = hub.replica(id);
     let writer = tokio::spawn({
