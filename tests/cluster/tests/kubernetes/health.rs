@@ -173,7 +173,7 @@ spec:
   apiVersion: example.com/v1
   kind: Database
   healthy: object.status.phase == 'Running'
-  degraded: has(object.status.phase) && object.status.phase == 'Lost'
+  degraded: has(object.status.phase) && object.status.phase == 'Adrift'
 "#;
     let own = "
   health:
@@ -204,12 +204,12 @@ spec:
             .try_for_each(|namespace| write_status(site, ("databases.example.com", "main", namespace), status))
     };
     is_shown("Progressing", "Progressing")?;
-    report(&json!({"phase": "Lost", "replicas": 2}))?;
+    report(&json!({"phase": "Adrift", "replicas": 2}))?;
     is_shown("Degraded", "Healthy")?;
     report(&json!({"phase": "Running", "replicas": 1}))?;
     is_shown("Healthy", "Progressing")?;
     // Without a check, health comes from the object's conditions, and this object has none.
     site.remove("checks.drover.yaml")?;
-    report(&json!({"phase": "Lost", "replicas": 2}))?;
+    report(&json!({"phase": "Adrift", "replicas": 2}))?;
     site.settle("without the fleet's check")
 }
