@@ -263,7 +263,7 @@ fn ready_cluster_api_object_leads_to_a_cluster_that_runs_its_bundles() -> Result
 
 #[test]
 #[ignore = "needs an API server"]
-fn a_misspelt_file_name_deletes_no_cluster_without_approval() -> Result<()> {
+fn a_removed_file_deletes_no_cluster_without_approval() -> Result<()> {
     const KINDS: [(&str, &str); 2] =
         [("cluster.x-k8s.io", "Cluster"), ("infrastructure.cluster.x-k8s.io", "DemoCluster")];
     let site = Site::joined(Options::bare("mgmt"))?;
@@ -284,7 +284,7 @@ fn a_misspelt_file_name_deletes_no_cluster_without_approval() -> Result<()> {
     site.bundle("stores", &format!("  namespace: stores\n  health: {{checks: [{}]}}\n", checks.join(", ")))?;
     site.settle("a cluster")?;
 
-    site.fleet.repo.git(&["mv", "stores/oslo.yaml", "stores/oslo.yam"])?;
+    site.fleet.repo.git(&["rm", "stores/oslo.yaml"])?;
     site.fleet.repo.commit("a slip")?;
     site.wait_explained("main/stores", &["held by the deletion guard", "Cluster.cluster.x-k8s.io stores/oslo"])?;
     for resource in &resources {
