@@ -59,6 +59,7 @@ struct Dependency<'a> {
 }
 
 /// A ConfigMap or Secret of a dependency, in one cluster.
+#[derive(Clone)]
 struct Offer<'a> {
     bundle: &'a str,
     variable: String,
@@ -224,9 +225,11 @@ impl Dependencies<'_> {
             let is_read = |object: &&ObjectMeta| references.iter().any(|reference| reference.may_be(&object.identity));
             for object in rendering.meta.objects.iter().filter(is_read) {
                 let resolver = Resolver::new(&layers, object.uses.iter().map(Need::late));
+                let offer_for = |table: &Variables| offer(&dependency.name, &rendering.meta, object, table);
+                // An object without variables is the same in every cluster.
+                let constant = object.uses.is_empty().then(|| offer_for(&Variables::default()));
                 for cluster in (members & clusters).iter().filter_map(|number| self.clusters.by_number.get(&number)) {
-                    let values = resolver.resolve(cluster).ok();
-                    match values.and_then(|values| offer(&dependency.name, &rendering.meta, object, &values.table)) {
+                    match constant.clone().unwrap_or_else(|| offer_for(&resolver.resolve(cluster).ok()?.table)) {
                         Some(offer) => offers.entry(cluster.number).or_default().push(offer),
                         None => drop(unknown.insert(cluster.number)),
                     }
