@@ -108,14 +108,18 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
         }
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            result = Box::pin(poller.poll_and_report(&trigger)) => match result {
-                Ok(()) => schedule.succeeded(millis(), jitter),
-                Err(SourceError::Fetch(FetchError::Throttled { until_unix_millis, .. })) => {
-                    schedule.throttled(millis(), until_unix_millis.saturating_sub(unix_millis()), jitter);
-                }
-                Err(reason) => schedule.failed(millis(), &reason.to_string(), jitter),
-            },
+            result = Box::pin(poller.poll_and_report(&trigger)) => reschedule(&mut schedule, result, millis(), jitter),
         }
+    }
+}
+
+fn reschedule(schedule: &mut Schedule, result: Result<(), SourceError>, now_millis: u64, jitter: f64) {
+    match result {
+        Ok(()) => schedule.succeeded(now_millis, jitter),
+        Err(SourceError::Fetch(FetchError::Throttled { until_unix_millis, .. })) => {
+            schedule.throttled(now_millis, until_unix_millis.saturating_sub(unix_millis()), jitter);
+        }
+        Err(reason) => schedule.failed(now_millis, &reason.to_string(), jitter),
     }
 }
 
