@@ -43,7 +43,9 @@ fn stray_key(manifest: &Manifest) -> Option<&str> {
     let Data::Map(entries) = &manifest.node.data else { return None };
     let scalars =
         entries.iter().filter(|(_, value)| matches!(value.data, Data::Text(_) | Data::Number(..) | Data::Bool(..)));
-    scalars.map(|(key, _)| key.text.as_str()).find(|key| !FIELDS.contains(key))
+    scalars
+        .map(|(key, _)| key.text.as_str())
+        .find(|key| !FIELDS.contains(key) && *key != proto_model::encrypted::FILES_FIELD)
 }
 
 /// No cluster has such a kind, and the object with the right one would count as removed.
