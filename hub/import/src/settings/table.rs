@@ -69,7 +69,8 @@ pub(super) const SECTIONS: &[Section] = &[
             },
             Row {
                 settings: "source.helm.parameters",
-                becomes: "`values`, after `$$` and `$name` are expanded. `$ARGOCD_…` disables the bundle",
+                becomes: "`values`, after `$$` and `$name` are expanded. `$ARGOCD_…` disables the bundle, as \
+                          does `a[0]` if a values file has the list `a` or cannot be read",
                 commit: SAME,
                 drift: NO_EFFECT,
             },
