@@ -425,7 +425,8 @@ impl Agent {
         let inventories = match kind {
             WriteKind::Everything => self.reconciler.take_all_inventories(),
             WriteKind::Inventories => self.reconciler.take_due_inventories(self.store.ledger(), now),
-            WriteKind::Garbage | WriteKind::Change | WriteKind::Root | WriteKind::Receipts => Write::default(),
+            WriteKind::Change => self.reconciler.take_records_for_change(&self.store, &self.cx),
+            WriteKind::Garbage | WriteKind::Root | WriteKind::Receipts => Write::default(),
         };
         if kind.flushes_root() {
             self.suspensions.on_root_write_started();

@@ -90,6 +90,10 @@ pub(crate) trait Backend: Answers + Send + Sync {
         None
     }
     fn take_due_inventories(&mut self, ledger: &Ledger, now: u64) -> Write;
+    /// The records that must be durable before the pending change is.
+    fn take_records_for_change(&mut self, _store: &LedgerStore, _cx: &Context) -> Write {
+        Write::default()
+    }
     fn take_all_inventories(&mut self) -> Write;
     fn on_inventories_written(&mut self, is_durable: bool, now: u64);
 

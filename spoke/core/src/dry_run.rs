@@ -81,7 +81,7 @@ impl DryRun {
         let version = manifest["apiVersion"].as_str().and_then(|text| text.rsplit('/').next()).unwrap_or_default();
         let kind = Kind { kind: identity.kind.clone(), version: version.to_owned() };
         match cluster.execute(Op::Discover(kind.clone())).await {
-            Outcome::Discovered { namespaced } => target::set_namespace(&mut manifest, namespaced, None),
+            Outcome::Discovered { namespaced, .. } => target::set_namespace(&mut manifest, namespaced, None),
             Outcome::Failed(failure) if failure.reason == Reason::NoSuchKind => {
                 let message = format!("the cluster does not serve {} at version {}", kind.kind, kind.version);
                 return Ok(Verdict::UnknownKind.because(message));

@@ -10,6 +10,7 @@ pub mod inventory;
 pub mod pack;
 pub mod receipts;
 pub mod release;
+pub(crate) mod removed_fields;
 pub mod suspension;
 pub mod trial;
 

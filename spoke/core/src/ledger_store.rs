@@ -10,13 +10,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto_model::assign::Entry;
 use proto_model::delta::Delta;
 use proto_model::variant::Settings;
-use proto_model::{Digest, Fence, limits};
+use proto_model::{Digest, Fence, Variables, limits};
 
 use super::ledger::inventory::Inventory;
 use super::ledger::pack::Content;
 use super::ledger::receipts::{self, KeptReceipts};
+use super::ledger::removed_fields::RemovedFieldsRecord;
 use super::ledger::suspension::{Origin, Suspensions};
 use super::ledger::{Ledger, ROOT_KEY, UnreadableRecord};
 use crate::context::Context;
@@ -153,6 +155,7 @@ impl LedgerStore {
         let is_garbage = |key: &&String| {
             let is_of_removed_bundle = key
                 .strip_prefix("release/")
+                .or_else(|| key.strip_prefix(RemovedFieldsRecord::KEY_PREFIX))
                 .is_some_and(|name| !ledger.entries.contains_key(name) && !inventories.contains_key(name));
             is_of_removed_bundle || key.starts_with("bundle/") && !referenced.contains(*key)
         };
@@ -195,6 +198,19 @@ impl LedgerStore {
 
     pub(crate) fn has_pending_change(&self) -> bool {
         self.pending.is_some()
+    }
+
+    /// The bundles that a pending change from the hub assigns anew, with their content and variables.
+    pub(crate) fn pending_assignments(&self) -> impl Iterator<Item = (&str, &Content, &Variables)> {
+        self.pending.iter().filter(|change| change.session.is_some()).flat_map(move |change| {
+            change.changed.iter().filter_map(move |name| {
+                let Entry::Run(assignment) = change.ledger.entries.get(name)? else { return None };
+                let mut known =
+                    [&change.new_contents, &self.contents, &self.spare].into_iter().filter_map(|all| all.get(name));
+                let content = known.find(|content| content.digest() == assignment.variant)?;
+                Some((name.as_str(), content, &assignment.variables))
+            })
+        })
     }
 
     pub(crate) fn is_writing(&self) -> bool {
@@ -355,7 +371,8 @@ impl LedgerStore {
                 if change.session.is_some() {
                     change.ledger.continue_trials(&self.ledger);
                 }
-                write.puts = change.new_contents.iter().map(pack).chain([root(&change.ledger)]).collect();
+                write.puts =
+                    change.new_contents.iter().map(pack).chain(write.puts).chain([root(&change.ledger)]).collect();
                 let kept: BTreeSet<String> = change.ledger.pack_keys().collect();
                 let empty = change.forgotten.iter().filter(|name| !owns_objects(name)).map(|name| Inventory::key(name));
                 write.deletes = self.ledger.pack_keys().filter(|key| !kept.contains(key)).chain(empty).collect();

@@ -166,6 +166,8 @@ pub const ADMISSION_LOAD_MILLIS: u64 = 2_000;
 
 /// If an object was last seen absent this long ago, it is read again before it is created.
 pub const ABSENT_MILLIS: u64 = 30_000;
+/// Removed fields that the spoke follows in one bundle. Each takes up to 11 bytes in the ledger.
+pub const REMOVED_FIELDS_MAX: usize = 10_000;
 /// How often an intermediate step of an upgrade path is checked.
 pub const UPGRADE_STEP_POLL_MILLIS: u64 = 10_000;
 /// Analysis intervals in which Flagger must notice a change. Some changes start no analysis, so the wait has to end.

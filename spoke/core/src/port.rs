@@ -144,6 +144,8 @@ pub enum Outcome {
     /// The kind exists.
     Discovered {
         namespaced: bool,
+        /// Such as `deployments.apps`. A CRD has the name of its resource.
+        resource: String,
     },
     /// `None` if the object does not exist.
     Got(Option<Live>),

@@ -71,7 +71,7 @@ impl Inner {
     async fn discover(&self, kind: &Kind) -> Result<Outcome, Failure> {
         let resource = self.discovery.find_fresh(&self.api, kind).await?;
         self.watches.retry_now(kind);
-        Ok(Outcome::Discovered { namespaced: resource.namespaced })
+        Ok(Outcome::Discovered { namespaced: resource.namespaced, resource: resource.qualified_name() })
     }
 
     async fn get(&self, api: &Api, identity: &Identity, version: &str) -> Result<Outcome, Failure> {

@@ -184,7 +184,8 @@ impl State {
     fn discover(&mut self, kind: &Kind) -> Result<Outcome, Failure> {
         let identity = Identity { kind: kind.kind.clone(), namespace: String::new(), name: String::new() };
         self.check_faults(Verb::Discover, &identity)?;
-        Ok(Outcome::Discovered { namespaced: self.resolve(kind)?.namespaced })
+        let resolved = self.resolve(kind)?;
+        Ok(Outcome::Discovered { namespaced: resolved.namespaced, resource: resolved.qualified_name() })
     }
 
     fn read(&mut self, identity: &Identity, version: &str) -> Result<Outcome, Failure> {

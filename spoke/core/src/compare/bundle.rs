@@ -51,7 +51,7 @@ impl<'a> Discovery<'a> {
     pub(super) async fn is_namespaced(&mut self, kind: &Kind) -> Result<Option<bool>, String> {
         if !self.scopes.contains_key(kind) {
             match self.cluster.execute(Op::Discover(kind.clone())).await {
-                Outcome::Discovered { namespaced } => self.scopes.extend([(kind.clone(), namespaced)]),
+                Outcome::Discovered { namespaced, .. } => self.scopes.extend([(kind.clone(), namespaced)]),
                 Outcome::Failed(failure) if failure.reason == Reason::NoSuchKind => {}
                 other => return Err(cause(other)),
             }

@@ -2,6 +2,7 @@
 
 pub(crate) mod competing_manager;
 pub mod contents;
+pub(crate) mod defaults;
 pub mod diff;
 pub(crate) mod encrypted;
 pub(crate) mod exported;
@@ -29,7 +30,7 @@ pub(crate) mod problem;
 pub mod progressive;
 pub mod prune;
 pub(crate) mod recreation;
-pub mod removed_fields;
+pub(crate) mod removed_fields;
 pub(crate) mod scaler;
 pub(crate) mod secret;
 pub(crate) mod secret_variables;

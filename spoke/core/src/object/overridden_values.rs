@@ -55,7 +55,7 @@ fn compare_item(item: &Json, stored: &Json, index: usize, path: &mut Path, found
     }
 }
 
-fn is_equivalent(path: &Path, sent: &Json, stored: &Json) -> bool {
+pub(crate) fn is_equivalent(path: &Path, sent: &Json, stored: &Json) -> bool {
     let is_field = |name: &str| matches!(path.last(), Some(Segment::Key(key)) if key == name);
     let text = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     // The API server omits an empty value, or replaces it with a default.

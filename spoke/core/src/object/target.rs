@@ -15,7 +15,6 @@ use crate::object::hook_run::{HookTask, Role};
 use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
 use crate::object::progressive::{self, Delegation, Subject};
-use crate::object::removed_fields::FieldSet;
 use crate::object::secret_variables::{self, Binder};
 use crate::object::service::Service;
 use crate::object::{field_rules, scaler, secret};
@@ -38,7 +37,6 @@ pub struct Target {
     pub order: i32,
     /// Digest of the bound manifest, without owner marks.
     pub content: Digest,
-    pub fields: FieldSet,
     pub policy: ObjectPolicy,
     /// For a webhook configuration, the namespace and name of each Service that must have endpoints before it is
     /// created.
@@ -260,7 +258,6 @@ impl Target {
             stage: Stage::of_manifest(manifest),
             order,
             content: Digest::of_json(manifest),
-            fields: FieldSet::of(&identity.kind, manifest),
             expires: manifest.pointer("/spec/ttlSecondsAfterFinished").is_some_and(|ttl| !ttl.is_null()),
         }
     }

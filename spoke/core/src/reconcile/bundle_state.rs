@@ -63,6 +63,8 @@ pub(super) struct Bundle {
     /// A later stage waits only for earlier ones to be Healthy.
     pub(super) waits_for_health: bool,
     pub(super) release: ReleaseTracker,
+    /// The ledger may have one.
+    pub(super) has_removed_fields_record: bool,
     pub(super) users: Users,
     /// The new owner of each object that is handed over to another bundle. `None` until computed.
     pub(super) new_owners: Option<BTreeMap<Identity, String>>,

@@ -112,7 +112,7 @@ impl Discovery {
         outcome: Outcome,
         now: u64,
     ) {
-        if let Outcome::Discovered { namespaced } = outcome {
+        if let Outcome::Discovered { namespaced, .. } = outcome {
             self.lookups.remove(kind);
             self.missing.remove(&kind.kind);
             self.scopes.insert(kind.clone(), namespaced);

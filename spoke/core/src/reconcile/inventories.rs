@@ -32,6 +32,7 @@ impl InventoryWriter {
             }
             self.begin(name, bundle);
             bundle.write_release(name, &mut write);
+            bundle.delete_empty_removed_fields(name, &mut write);
             if bundle.objects.is_empty() && !ledger.is_assigned(name) {
                 write.deletes.push(Inventory::key(name));
             } else {
@@ -47,6 +48,7 @@ impl InventoryWriter {
             self.begin(name, bundle);
             bundle.distrust_stored_release();
             bundle.write_release(name, &mut write);
+            bundle.write_removed_fields(name, &mut write);
             write.puts.push((Inventory::key(name), bundle.inventory().encode(name)));
         }
         write

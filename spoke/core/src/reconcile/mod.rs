@@ -35,6 +35,7 @@ mod pod_monitor;
 mod queue;
 mod recovery;
 mod release;
+mod removed_fields;
 mod report;
 mod request;
 mod scheduler;
@@ -58,6 +59,7 @@ use crate::context::Context;
 use crate::effect::{Effect, Now};
 use crate::ledger::inventory::PermitUsage;
 use crate::ledger::release::ReleaseRecord;
+use crate::ledger::removed_fields::RemovedFieldsRecord;
 use crate::ledger::suspension::CLUSTER;
 use crate::ledger::{Ledger, UnreadableRecord};
 use crate::ledger_store::{Commit, LedgerStore};
@@ -121,6 +123,9 @@ impl Backend for Reconciler {
         for (name, bundle) in bundles.iter_mut() {
             if let Some(bytes) = records.get(&ReleaseRecord::key(name)) {
                 bundle.load_release(bytes);
+            }
+            if let Some(bytes) = records.get(&RemovedFieldsRecord::key(name)) {
+                bundle.load_removed_fields(bytes);
             }
         }
         let (discovery, live_diff) = (Discovery::from_inventories(&bundles), LiveDiff::new(self.live_diff.policy()));
@@ -339,6 +344,10 @@ impl Backend for Reconciler {
 
     fn take_due_inventories(&mut self, ledger: &Ledger, now: u64) -> Write {
         self.inventories.take_due(&mut self.bundles, &self.requests, ledger, now)
+    }
+
+    fn take_records_for_change(&mut self, store: &LedgerStore, cx: &Context) -> Write {
+        removed_fields::before_commit(&mut self.bundles, store, cx, self.discovery.scopes())
     }
 
     fn take_all_inventories(&mut self) -> Write {

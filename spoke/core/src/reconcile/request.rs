@@ -104,6 +104,8 @@ pub(super) enum Action {
     /// A patch of the owner marks or `managedFields`, which may take the object from another bundle.
     TakeOwnership,
     Delete,
+    /// A read of a kind's definition, with the spoke's own account, because that of a bundle can rarely read CRDs.
+    Definition,
     Other,
 }
 

@@ -8,19 +8,19 @@ use super::World;
 use super::world::{failure, kind, live};
 
 pub async fn kinds_and_scopes_are_discovered(world: &World) {
-    for (group, name, namespaced) in [
-        ("", "ConfigMap", true),
-        ("", "Namespace", false),
-        ("apps", "Deployment", true),
-        ("rbac.authorization.k8s.io", "ClusterRole", false),
-        ("apiextensions.k8s.io", "CustomResourceDefinition", false),
-        ("batch", "CronJob", true),
-        ("networking.k8s.io", "Ingress", true),
-        ("policy", "PodDisruptionBudget", true),
-        ("storage.k8s.io", "StorageClass", false),
+    for (group, name, namespaced, resource) in [
+        ("", "ConfigMap", true, "configmaps"),
+        ("", "Namespace", false, "namespaces"),
+        ("apps", "Deployment", true, "deployments.apps"),
+        ("rbac.authorization.k8s.io", "ClusterRole", false, "clusterroles.rbac.authorization.k8s.io"),
+        ("apiextensions.k8s.io", "CustomResourceDefinition", false, "customresourcedefinitions.apiextensions.k8s.io"),
+        ("batch", "CronJob", true, "cronjobs.batch"),
+        ("networking.k8s.io", "Ingress", true, "ingresses.networking.k8s.io"),
+        ("policy", "PodDisruptionBudget", true, "poddisruptionbudgets.policy"),
+        ("storage.k8s.io", "StorageClass", false, "storageclasses.storage.k8s.io"),
     ] {
         let found = world.run(Op::Discover(kind(group, name))).await;
-        assert_eq!(found, Outcome::Discovered { namespaced }, "{name}");
+        assert_eq!(found, Outcome::Discovered { namespaced, resource: resource.into() }, "{name}");
     }
 }
 

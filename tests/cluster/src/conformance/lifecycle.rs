@@ -128,7 +128,7 @@ pub async fn crd_adds_and_removes_its_kind(world: &World) {
     let live = world.apply_when_served(&widget).await;
     let kind = Kind { kind: live.identity.kind.clone(), version: "v1".into() };
     let found = world.run(Op::Discover(kind.clone())).await;
-    assert_eq!(found, Outcome::Discovered { namespaced: true });
+    assert_eq!(found, Outcome::Discovered { namespaced: true, resource: defined.identity.name.clone() });
     let object = world.object(&defined.identity).await;
     let conditions = object["status"]["conditions"].as_array().unwrap();
     assert!(conditions.iter().any(|c| c["type"] == "Established" && c["status"] == "True"));

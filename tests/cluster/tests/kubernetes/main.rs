@@ -59,6 +59,7 @@ mod private_charts;
 mod public_layouts;
 mod rbac;
 mod release_order;
+mod removed_fields;
 mod rename;
 mod scaling;
 mod shared_objects;

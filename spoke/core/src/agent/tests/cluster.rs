@@ -113,7 +113,8 @@ impl World {
         match op {
             Op::Discover(kind) => {
                 let namespaced = !kind.kind.kind.starts_with("Cluster");
-                vec![done(Outcome::Discovered { namespaced })]
+                let resource = format!("{}s.{}", kind.kind.kind.to_lowercase(), kind.kind.group);
+                vec![done(Outcome::Discovered { namespaced, resource })]
             }
             Op::EnsureNamespace(name) => {
                 self.namespaces.insert(name);

@@ -85,11 +85,9 @@ impl BundleReconciler<'_> {
         super::reclaim::begin(bundle, &objects, self.now);
         let mut order: Vec<Identity> = objects.targets.keys().cloned().collect();
         order.sort_by_key(|identity| objects.targets.get(identity).map(|target| target.stage));
-        for (identity, object) in &mut bundle.objects {
+        for object in bundle.objects.values_mut() {
             object.preflight.single_write = None;
-            if let Some((old, new)) = object.target.take().zip(objects.targets.get(identity)) {
-                object.removed_fields.add_removed(&old.fields, &new.fields);
-            }
+            object.target = None;
         }
         let count = bundle.objects.len();
         for (identity, target) in objects.targets {

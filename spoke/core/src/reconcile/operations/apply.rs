@@ -5,6 +5,7 @@ use proto_model::{Digest, Identity, ObjectPolicy};
 use serde_json::Value as Json;
 
 use super::adopt::{defer_transfer, yield_to_bundle};
+use super::overridden::{self, Differences};
 use super::preflight::DryRun;
 use super::remedies::with_remedy;
 use super::shared_crds::{await_rival_creation, rivals};
@@ -13,8 +14,7 @@ use super::upgrade::{self, Stepped, await_upgrade_step};
 use super::{ObjectHandler, Task, marks};
 use crate::ledger::trial::Provenance;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
-use crate::object::removed_fields::Apply;
-use crate::object::{kept_values, lost_fields, managed_fields, overridden_values, platform_entries};
+use crate::object::{kept_values, lost_fields, managed_fields, platform_entries};
 use crate::port::{Failure, Live, MUST_NOT_EXIST, Op, Outcome, Reason};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::object_state::{ObjectState, SingleWrite};
@@ -43,6 +43,12 @@ struct AppliedState {
     manifest: Json,
 }
 
+/// The work that the response to an apply leaves.
+enum FollowUp {
+    Note(Differences),
+    Recreate(Recreation),
+}
+
 struct Recreation {
     dry_run: DryRun,
     apply_error: String,
@@ -61,7 +67,10 @@ pub(in crate::reconcile) async fn run(task: Task, reason: ApplyReason) -> Option
         Write::Apply(stepped) => {
             let (op, applied) = task.step(move |handler| begin_request(handler, reason, stepped)).await?;
             let outcome = task.send(Action::Apply, op).await;
-            task.step(|handler| on_response(handler, applied, outcome)).await?
+            match task.step(|handler| on_response(handler, applied, outcome)).await? {
+                FollowUp::Note(differences) => return overridden::note(&task, differences).await,
+                FollowUp::Recreate(recreation) => recreation,
+            }
         }
         Write::OwnerMarks(patch) => return marks::add(&task, patch).await,
         Write::Recreate(recreation) => recreation,
@@ -241,33 +250,17 @@ fn with_precondition(identity: &Identity, observed: &LiveState, mut manifest: Js
     manifest
 }
 
-/// Notes the fields that the API server has stored with another value than it was sent, or although Git has removed them.
-fn record_overridden(handler: &mut ObjectHandler<'_>, sent: &Json, live: &Live) -> Option<()> {
-    let manager = handler.field_manager();
-    let object = handler.object_mut()?;
-    let apply =
-        Apply { sent, stored: live.object.as_deref()?, manager: &manager, ignored: &object.target.as_ref()?.ignored };
-    let mut fields = overridden_values::find(sent, apply.stored, apply.ignored);
-    let restored = object.removed_fields.retain_restored(&live.identity.kind, &apply);
-    fields.extend(restored.iter().map(|pointer| format!("{pointer} (removed in Git)")));
-    let fields = (!fields.is_empty()).then(|| drift::list_pointers(&fields).into());
-    if object.baseline.overridden != fields {
-        object.baseline.overridden = fields;
-        handler.mark_unsaved();
-    }
-    Some(())
-}
-
-fn on_response(handler: &mut ObjectHandler<'_>, applied: AppliedState, outcome: Outcome) -> Option<Recreation> {
-    let recreation = if let Outcome::Applied(live) = outcome {
-        record_overridden(handler, &applied.manifest, &live);
+fn on_response(handler: &mut ObjectHandler<'_>, applied: AppliedState, outcome: Outcome) -> Option<FollowUp> {
+    let follow_up = if let Outcome::Applied(live) = outcome {
+        let differences = overridden::find(handler, &applied.manifest, &live);
         on_apply_succeeded(handler, applied, &live);
-        None
+        differences.map(FollowUp::Note)
     } else {
-        on_rejected(handler, applied.digest, applied.single_write.as_deref(), into_failure(outcome))
+        let failure = into_failure(outcome);
+        on_rejected(handler, applied.digest, applied.single_write.as_deref(), failure).map(FollowUp::Recreate)
     };
     report_correction(handler);
-    recreation
+    follow_up
 }
 
 fn report_correction(handler: &mut ObjectHandler<'_>) {

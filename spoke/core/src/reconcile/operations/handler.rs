@@ -118,7 +118,10 @@ impl ObjectHandler<'_> {
         self.update_object(|object| object.requests.on_sent());
         let request =
             Request::Object { bundle: self.name.to_owned(), identity: self.identity.clone(), action, operation };
-        self.requests.send(&mut self.env, self.bundles, request, op);
+        match action {
+            Action::Definition => self.requests.send_as(&mut self.env, None, request, op),
+            _ => self.requests.send(&mut self.env, self.bundles, request, op),
+        }
     }
 
     /// Records a failed request and schedules the retry.

@@ -5,7 +5,8 @@
 //! | [`read`] | GET, and for an object of someone else [`adopt`] |
 //! | [`adopt`] | (look for other tools), (look for autoscalers), (dry-run) |
 //! | [`preflight`] | ([`update`]), dry-run, (dry-run of a recreation) |
-//! | [`apply`] | ([`update`]), apply, (dry-run of a recreation) |
+//! | [`apply`] | ([`update`]), apply, (dry-run of a recreation, or [`overridden`]) |
+//! | [`overridden`] | (discover the kind, GET its CRD) |
 //! | [`update`] | GET, (look for autoscalers), (patch `managedFields`) |
 //! | [`delete`] | [`read`], ([`owned_shared`]), (list the contents), delete or patch the owner marks |
 //!
@@ -17,6 +18,7 @@ mod autoscaler;
 pub(super) mod delete;
 mod handler;
 pub(super) mod marks;
+mod overridden;
 mod owned_shared;
 pub(super) mod preflight;
 pub(super) mod read;
