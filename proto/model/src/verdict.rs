@@ -97,6 +97,8 @@ pub struct RolloutNotice {
     pub compared_with: Option<Digest>,
     /// Whether to watch for restarts and lost endpoints. It ends with the stream.
     pub is_soaking: bool,
+    /// Whether any other bundle can hold the rollout, and not only a dependent.
+    pub watches_all: bool,
     pub rollback: Option<Rollback>,
     /// The commit that last changed the release, only for the spoke's log. Empty if unknown.
     pub commit: String,

@@ -106,12 +106,12 @@ pub const EVICTION_PODS_MAX: usize = 500;
 /// Interval between two scans for the workloads behind a changed resource, for each [`OWNER_SCAN_PAGES`] pages.
 pub const OWNER_SCAN_MILLIS: u64 = 10_000;
 pub const OWNER_SCAN_PAGES: usize = 10;
+/// The same interval for a resource that the release does not change.
+pub const BYSTANDER_SCAN_MILLIS: u64 = 30_000;
 /// How long an operator gets to change its workloads after its resource reads Healthy.
 pub const OWNER_SETTLE_MILLIS: u64 = 3_000;
 /// An operator's Job that is this much older than the spoke's notice of a change still belongs to it.
 pub const OWNER_JOB_SLACK_SECS: u64 = 2;
-/// How long the soak pauses after an operator's Job has failed and was deleted.
-pub const DELETED_JOB_PAUSE_SECS: u64 = 60;
 /// Objects between a resource and its workload.
 pub const OWNER_DEPTH_MAX: usize = 4;
 /// Such objects that are read for one release.
@@ -134,6 +134,11 @@ pub const UNREVERTED_HOOKS_MAX: usize = 3;
 pub const ENDPOINTS_SETTLE_MILLIS: u64 = 2_000;
 /// Interval between two reads of a Service's endpoints during a soak, or after it has lost them.
 pub const ENDPOINTS_READ_MILLIS: u64 = 10_000;
+/// The endpoints of each port that the spoke connects to, and those of all ports of one Service.
+pub const CONNECTIONS_PER_PORT_MAX: usize = 3;
+pub const CONNECTIONS_MAX: usize = 60;
+/// How long such a connection may take. It leaves time for one retransmission.
+pub const CONNECT_MILLIS_MAX: u64 = 1_500;
 /// How long a bundle stays Applying for Pods to release an obsolete object.
 pub const IN_USE_WAIT_MILLIS: u64 = 10_000;
 /// The longest interval between two searches for the Pods that use such an object.

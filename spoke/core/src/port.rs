@@ -11,6 +11,7 @@ pub mod read_only;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -38,7 +39,7 @@ pub const MUST_NOT_EXIST: &str = "1";
 /// A boxed future, so that [`Cluster`] can be a trait object.
 pub type ClusterFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// One request to the API server.
+/// One request to the cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Op {
     /// Checks whether a kind exists, and returns its scope.
@@ -102,6 +103,15 @@ pub enum Op {
     },
     /// Lists one page of at most [`crate::limits::POD_PAGE_OBJECTS`] whole objects, ordered by name.
     ListPage(PageQuery),
+    /// Lists the Jobs whose deletion has begun since an earlier request, each first as it was at that moment. It may repeat
+    /// Jobs. The result is an [`Outcome::Page`].
+    DeletedJobs {
+        namespace: String,
+        /// The `next` of the earlier result. Without it, the result is empty.
+        since: Option<String>,
+    },
+    /// Opens a TCP connection to each of these addresses of Pods, and closes it at once.
+    Connect(Vec<SocketAddr>),
     /// Runs the inner request while impersonating a service account.
     As(ServiceAccount, Box<Self>),
     /// Creates a namespace if it is missing. An existing one is left unchanged.
@@ -165,7 +175,18 @@ pub enum Outcome {
     NamespaceReady,
     Creatable,
     Contents(Contents),
+    /// One for each address.
+    Connected(Vec<Reply>),
     Failed(Failure),
+}
+
+/// The reply to a TCP connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reply {
+    Accepted,
+    Refused,
+    /// None came in time, or the spoke is outside the cluster's network.
+    Missing,
 }
 
 /// A watch event.

@@ -18,6 +18,7 @@ use spoke_core::port::{
 
 use crate::api::{Api, Call, JSON};
 use crate::client::Target;
+use crate::connect::PodNetwork;
 use crate::credentials::reloading_client;
 use crate::discovery::Discovery;
 use crate::failure::{Chain, Subject, new_failure};
@@ -77,6 +78,7 @@ pub(crate) struct Inner {
     pub(crate) ledger_api: Api,
     pub(crate) discovery: Discovery,
     pub(crate) watches: Watches,
+    pub(crate) pod_network: PodNetwork,
     /// Whether the last Lease request succeeded.
     pub(crate) was_held: AtomicBool,
     /// uid of the cluster whose ledger was last loaded.
@@ -94,14 +96,11 @@ impl KubeCluster {
     /// # Errors
     /// The kubeconfig or service account is unusable.
     pub async fn connect(access: &Access, folder: PathBuf) -> Result<Self, ConnectError> {
+        let pod_network = if *access == Access::InCluster { PodNetwork::joined() } else { PodNetwork::default() };
         let (first, access) = (access.load()?, access.clone());
         let client = reloading_client(first, move || access.load().map_err(|error| error.to_string()));
         let client = client.map_err(|error| ConnectError::Client(Chain(&error).to_string()))?;
-        Ok(Self::with_client(crate::startup::guarded(client), folder))
-    }
-
-    fn with_client(client: Client, folder: PathBuf) -> Self {
-        Self { inner: Arc::new(Inner::new(client, folder)) }
+        Ok(Self { inner: Arc::new(Inner { pod_network, ..Inner::new(crate::startup::guarded(client), folder) }) })
     }
 }
 
@@ -120,6 +119,7 @@ impl Inner {
             api,
             discovery: Discovery::default(),
             watches: Watches::default(),
+            pod_network: PodNetwork::default(),
             was_held: AtomicBool::new(false),
             uid: Mutex::default(),
             secrets: Secrets::new(folder),
@@ -278,7 +278,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn lease_renewal_does_not_queue_behind_stuck_applies() {
-        let cluster = KubeCluster::with_client(hangs_on_patch(), PathBuf::new());
+        let cluster = KubeCluster { inner: Arc::new(Inner::new(hangs_on_patch(), PathBuf::new())) };
         let body = Json::Null;
         let hangs = || cluster.inner.api.call(Call::with(Method::PATCH, "/x".into(), JSON, &body));
         let all =

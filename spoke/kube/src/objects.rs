@@ -62,6 +62,8 @@ impl Inner {
             Op::List { kind, namespace, name, labels } => self.list(api, &kind, &namespace, &name, &labels).await,
             Op::ListPods { namespace, labels, page } => self.list_pods(api, &namespace, &labels, page.as_deref()).await,
             Op::ListPage(query) => self.list_page(api, &query).await,
+            Op::DeletedJobs { namespace, since } => crate::deleted_jobs::list(api, &namespace, since.as_deref()).await,
+            Op::Connect(addresses) => self.pod_network.connect(&self.api, &addresses).await,
             Op::EnsureNamespace(name) => self.ensure_namespace(api, &name).await.map(|()| Outcome::NamespaceReady),
             Op::Contents { of, inventoried } => self.contents(api, &of, inventoried).await,
             Op::As(..) => Err(new_failure(Reason::Invalid, "nested impersonation is not supported")),

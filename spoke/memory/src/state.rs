@@ -1,11 +1,11 @@
 //! [`State`], the deterministic core of the in-memory cluster: objects, resourceVersions, timers and watches.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto_model::{GroupKind, Identity};
 use serde_json::{Value as Json, json};
-use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, Reason};
+use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, Reason, Reply};
 
 use crate::crd::Custom;
 use crate::fault::{Fault, Verb};
@@ -76,6 +76,8 @@ pub struct State {
     pub(crate) subscribers: BTreeMap<Subscriber, Subscription>,
     pub(crate) faults: Vec<Fault>,
     pub(crate) scripts: BTreeMap<Identity, Script>,
+    /// The last Jobs whose deletion began, each with the revision before that.
+    pub(crate) deleted_jobs: VecDeque<(u64, Stored)>,
     pub(crate) reachable: bool,
     lease: Option<(String, u64)>,
     pub(crate) changes: Option<BTreeSet<Identity>>,
@@ -106,6 +108,7 @@ impl State {
             subscribers: BTreeMap::new(),
             faults: Vec::new(),
             scripts: BTreeMap::new(),
+            deleted_jobs: VecDeque::new(),
             reachable: true,
             lease: None,
             changes: None,
@@ -173,6 +176,9 @@ impl State {
             Op::List { kind, namespace, name, labels } => self.list(kind, namespace, name, labels),
             Op::ListPods { namespace, labels, page } => self.list_pods(namespace, labels, page.as_deref()),
             Op::ListPage(query) => self.list_page(query).map(|(items, next)| Outcome::Page { items, next }),
+            Op::DeletedJobs { namespace, since } => Ok(self.deleted_jobs(namespace, since.as_deref())),
+            // Its Pods have no network.
+            Op::Connect(addresses) => Ok(Outcome::Connected(vec![Reply::Missing; addresses.len()])),
             Op::EnsureNamespace(name) => self.ensure_namespace(name, now_millis),
             Op::Contents { of, inventoried } => self.contents(of, inventoried),
             // There is no RBAC, so impersonation has no effect.

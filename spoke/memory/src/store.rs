@@ -5,10 +5,14 @@ use std::sync::Arc;
 
 use proto_model::{Digest, GroupKind, Identity};
 use serde_json::{Value as Json, json};
+use spoke_core::port::Outcome;
 
 use crate::crd::Custom;
 use crate::resolve::namespace_identity;
 use crate::state::{State, Stored, is_deleting, stored, time};
+
+/// Like the watch history of an API server, that of deleted Jobs is short.
+const DELETED_JOBS_MAX: usize = 100;
 
 impl State {
     /// The uid for the next new object. It stays the same until the revision changes.
@@ -81,6 +85,12 @@ impl State {
         if is_deleting(&object) {
             return;
         }
+        if identity.kind.is("batch", "Job") {
+            self.deleted_jobs.push_back((self.revision, stored.clone()));
+            if self.deleted_jobs.len() > DELETED_JOBS_MAX {
+                self.deleted_jobs.pop_front();
+            }
+        }
         if identity.kind.is("", "Namespace") {
             object["status"]["phase"] = "Terminating".into();
         }
@@ -90,6 +100,13 @@ impl State {
         object["metadata"]["deletionTimestamp"] = time(now).into();
         object["metadata"]["deletionGracePeriodSeconds"] = 0.into();
         self.commit(identity, object, true, now);
+    }
+
+    pub(crate) fn deleted_jobs(&self, namespace: &str, since: Option<&str>) -> Outcome {
+        let since = since.and_then(|revision| revision.parse().ok()).unwrap_or(self.revision);
+        let jobs = self.deleted_jobs.iter().filter(|(revision, _)| *revision >= since).map(|(_, job)| job.json());
+        let items = jobs.filter(|job| job["metadata"]["namespace"] == namespace).collect();
+        Outcome::Page { items, next: Some(self.revision.to_string()) }
     }
 
     fn changed(&mut self, identity: &Identity) {

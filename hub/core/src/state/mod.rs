@@ -65,6 +65,7 @@ pub use delivery::bundle::{
     Assignments, Bundle, Declaration, Deletions, Goals, GuardHold, Past, Proofs, Reports, StoredBundle,
 };
 pub use delivery::decisions::{Answer, Decision, Rollback};
+pub(crate) use delivery::links::watches_all;
 pub use delivery::links::{Links, Named, is_same_source};
 pub use delivery::releases::backfill;
 pub use delivery::releases::changed_content::ChangedContent;

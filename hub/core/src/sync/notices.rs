@@ -6,7 +6,7 @@ use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use proto_model::verdict::{Rollback, RolloutNotice, release_id};
 
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, Fleet, watches_all};
 
 /// The notices of one stream. Empty outside rollouts.
 #[derive(Debug, Default)]
@@ -50,6 +50,7 @@ fn notice(fleet: &Fleet, name: &str, bundle: &Bundle, cluster: u32) -> Option<Ro
         release: id(fleet.assigned(bundle, cluster)?),
         compared_with: fleet.pair_of(rollout.previous_pairs.get(&cluster).copied().flatten()).map(id),
         is_soaking: bundle.is_soaking(),
+        watches_all: watches_all(bundle),
         rollback: rollout.is_rollback.then_some(Rollback {
             runs_upgrade_hooks,
             is_automatic: bundle.goals.pinned().is_none(),

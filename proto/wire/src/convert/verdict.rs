@@ -17,6 +17,7 @@ impl From<&RolloutNotice> for msg::RolloutNotice {
             release: digest_bytes(&notice.release),
             compared_with: optional_bytes(notice.compared_with.as_ref()),
             soaking: notice.is_soaking,
+            watch_all: notice.watches_all,
             rollback: notice.rollback.is_some(),
             upgrade_hooks: notice.rollback.is_some_and(|rollback| rollback.runs_upgrade_hooks),
             automatic: notice.rollback.is_some_and(|rollback| rollback.is_automatic),
@@ -40,6 +41,7 @@ impl TryFrom<msg::RolloutNotice> for RolloutNotice {
             release: digest("rollout_notice.release", &notice.release)?,
             compared_with: optional_digest("rollout_notice.compared_with", &notice.compared_with)?,
             is_soaking: notice.soaking,
+            watches_all: notice.watch_all,
             rollback: notice.rollback.then_some(Rollback {
                 runs_upgrade_hooks: notice.upgrade_hooks,
                 is_automatic: notice.automatic,

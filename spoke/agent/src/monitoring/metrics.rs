@@ -38,7 +38,10 @@ pub(crate) fn verb(op: &Op) -> &'static str {
         Op::As(_, op) => verb(op),
         Op::Discover(_) => "discover",
         Op::Get { .. } => "get",
-        Op::List { .. } | Op::ListPods { .. } | Op::ListPage(_) | Op::Contents { .. } => "list",
+        Op::List { .. } | Op::ListPods { .. } | Op::ListPage(_) | Op::DeletedJobs { .. } | Op::Contents { .. } => {
+            "list"
+        }
+        Op::Connect(_) => "connect",
         Op::Apply { dry_run: false, .. } => "apply",
         Op::Apply { dry_run: true, .. } | Op::DryRunCreate { .. } => "dry_run",
         Op::Patch { .. } => "patch",

@@ -28,6 +28,8 @@ pub struct Release {
     pub can_revert_hooks: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub foreign_services: Vec<ForeignService>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub open_ports: Vec<OpenPorts>,
     /// Set if the bundle has Helm hooks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub helm_release: Option<HelmRelease>,
@@ -51,6 +53,13 @@ pub struct ForeignService {
     /// Digest of its selector and ports.
     pub routing: Digest,
     pub served_ports: BTreeSet<String>,
+}
+
+/// The ports of a Service that accepted a connection before the release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenPorts {
+    pub service: Identity,
+    pub names: BTreeSet<String>,
 }
 
 /// One object before the release, and what the release did to it.

@@ -125,9 +125,13 @@ pub fn endpoint_wait_millis(manifest: &Json) -> u64 {
 /// Whether an EndpointSlice has an endpoint that is ready.
 #[must_use]
 pub fn has_ready_endpoint(slice: &Json) -> bool {
+    ready_endpoints(slice).next().is_some()
+}
+
+pub(crate) fn ready_endpoints(slice: &Json) -> impl Iterator<Item = &Json> {
     let endpoints = slice.get("endpoints").and_then(Json::as_array).into_iter().flatten();
     // Kubernetes treats a missing `ready` condition as true.
-    endpoints.into_iter().any(|endpoint| endpoint.pointer("/conditions/ready").and_then(Json::as_bool).unwrap_or(true))
+    endpoints.filter(|endpoint| endpoint.pointer("/conditions/ready").and_then(Json::as_bool).unwrap_or(true))
 }
 
 /// Whether a list in a role's rule has one of these values.

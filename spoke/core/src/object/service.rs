@@ -1,12 +1,14 @@
 //! What a Service selects, and which of its ports have ready endpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use proto_model::{Digest, GroupKind};
 use serde_json::Value as Json;
 
-use super::order::has_ready_endpoint;
+use super::order::{has_ready_endpoint, ready_endpoints};
+use crate::limits;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
@@ -38,6 +40,13 @@ impl Service {
         self.selector.iter().all(|(key, value)| labels.get(key) == Some(value))
     }
 
+    /// Whether a NetworkPolicy may limit the connections to its Pods, which can have more labels than it selects.
+    pub(crate) fn may_be_isolated_by(&self, policy: &Json) -> bool {
+        let mut required = policy["spec"]["podSelector"]["matchLabels"].as_object().into_iter().flatten();
+        policy["spec"]["policyTypes"] != serde_json::json!(["Egress"])
+            && required.all(|(key, value)| self.selector.get(key).is_none_or(|own| value == own))
+    }
+
     /// Whether a port that was served is still declared and no longer served, or all were replaced by such ports.
     pub(crate) fn has_lost_port(&self, before: &BTreeSet<String>, now: &BTreeSet<String>) -> bool {
         let has_lost_all = now.is_empty() && !before.is_empty() && !self.ports.is_empty();
@@ -50,6 +59,32 @@ pub(crate) fn served_ports(slices: &[Arc<Json>]) -> Option<BTreeSet<String>> {
     let mut ready = slices.iter().filter(|slice| has_ready_endpoint(slice)).peekable();
     ready.peek()?;
     Some(ready.flat_map(|slice| port_names(slice)).collect())
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Endpoint {
+    /// The name of the Service's port.
+    pub(crate) port_name: String,
+    pub(crate) address: SocketAddr,
+}
+
+/// A few ready Pods for each TCP port.
+pub(crate) fn tcp_endpoints(slices: &[Arc<Json>]) -> Vec<Endpoint> {
+    let mut by_port: BTreeMap<String, BTreeSet<SocketAddr>> = BTreeMap::new();
+    for slice in slices {
+        for port in ports(slice).filter(|port| port["protocol"].as_str().is_none_or(|protocol| protocol == "TCP")) {
+            let Some(number) = port["port"].as_u64().and_then(|number| u16::try_from(number).ok()) else { continue };
+            let pods = ready_endpoints(slice).filter(|endpoint| endpoint["targetRef"]["kind"] == "Pod");
+            let addresses =
+                pods.filter_map(|pod| Some(SocketAddr::new(pod["addresses"][0].as_str()?.parse().ok()?, number)));
+            by_port.entry(port_name(port)).or_default().extend(addresses);
+        }
+    }
+    let endpoints = by_port.into_iter().flat_map(|(port_name, addresses)| {
+        let first = addresses.into_iter().take(limits::CONNECTIONS_PER_PORT_MAX);
+        first.map(move |address| Endpoint { port_name: port_name.clone(), address })
+    });
+    endpoints.take(limits::CONNECTIONS_MAX).collect()
 }
 
 fn port_names(parent: &Json) -> impl Iterator<Item = String> {

@@ -27,6 +27,8 @@ fn is_write(op: &Op) -> bool {
         | Op::List { .. }
         | Op::ListPods { .. }
         | Op::ListPage(_)
+        | Op::DeletedJobs { .. }
+        | Op::Connect(_)
         | Op::Contents { .. } => false,
     }
 }

@@ -35,10 +35,6 @@ impl ForeignServices {
         self.0.get(service).is_some_and(|check| check.loss.is_some())
     }
 
-    pub(super) fn has_loss(&self) -> bool {
-        self.0.values().any(|check| check.loss.is_some())
-    }
-
     pub(super) fn is_unchecked(&self) -> bool {
         self.0.values().any(|check| !check.reads.has_result)
     }
@@ -118,7 +114,7 @@ fn to_check(bundles: &Bundles, bundle: &Bundle) -> BTreeSet<Identity> {
     recorded.iter().filter(is_open).map(|before| before.identity.clone()).collect()
 }
 
-fn declared<'a>(bundles: &'a Bundles, identity: &Identity) -> Option<(&'a ObjectState, &'a Service)> {
+pub(super) fn declared<'a>(bundles: &'a Bundles, identity: &Identity) -> Option<(&'a ObjectState, &'a Service)> {
     let mut copies = bundles.values().filter_map(|bundle| bundle.objects.get(identity));
     copies.find_map(|object| Some((object, exposure::service_of(object)?)))
 }
@@ -171,7 +167,7 @@ pub(super) fn on_read(
     }
 }
 
-fn may_have_old_pods(bundle: &Bundle) -> bool {
+pub(super) fn may_have_old_pods(bundle: &Bundle) -> bool {
     let is_updating = |object: &ObjectState| {
         object.judged().lasting_workload().is_some()
             && !matches!(object.judged().standing(), Standing::Works | Standing::Unrelated(_))

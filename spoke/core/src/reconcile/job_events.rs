@@ -1,11 +1,6 @@
-//! Judges the troubles of Jobs that only their Warning Events show.
+//! Judges the Jobs and Pods that the API server refuses, which only `FailedCreate` Events show.
 //!
-//! | Event | meaning | it pauses the soak |
-//! |---|---|---|
-//! | `FailedCreate` of a CronJob or Job | the API server refuses its Job or Pod | until a Job has a Pod |
-//! | the failure of a Job that is gone | its controller has deleted it | for a minute, because a retry may succeed unseen |
-//!
-//! If the release may be innocent, either only gets a note. Times are Unix seconds.
+//! A refusal pauses the soak until a Job has a Pod. If the release may be innocent, it only gets a note. Times are Unix seconds.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +10,11 @@ use proto_model::report::truncate_message;
 use proto_model::time::parse_unix_secs;
 use serde_json::Value as Json;
 
-use super::job_runs::{FAILURE_REASONS, created_at};
+use super::job_runs::created_at;
 use super::outages::Outages;
 use crate::ledger::release::CronJobRuns;
-use crate::limits;
 
-const FORBIDDEN: &str = "is not checked for refused or deleted Jobs, because listing events is forbidden";
+const FORBIDDEN: &str = "is not checked for refused Jobs, because listing events is forbidden";
 
 /// The Events about one owner's Jobs. All Jobs must be added before the first Event.
 #[derive(Debug, Default)]
@@ -30,7 +24,6 @@ pub(super) struct EventScan {
     /// The creation time of the newest other Job.
     pub(super) last_started_at: u64,
     refusals: Vec<Refusal>,
-    deleted: Vec<DeletedJob>,
     pub(super) is_forbidden: bool,
 }
 
@@ -42,25 +35,16 @@ struct Refusal {
     message: String,
 }
 
-#[derive(Debug)]
-struct DeletedJob {
-    name: String,
-    reason: String,
-    failed_at: u64,
-    /// An Event does not name the Job's owner, so this is the only link.
-    has_owners_name: bool,
-}
-
 /// The state of the release at the end of a scan.
 pub(super) struct JobContext<'a> {
     pub(super) outages: &'a Outages,
-    /// False for a CronJob that the release has not changed.
+    /// False for an owner that the release has not changed.
     pub(super) is_changed: bool,
-    /// See [`super::release::ReleaseTracker::changes_admission`].
+    /// A release, of any bundle, changes what the API server admits in the owner's namespace.
     pub(super) changes_admission: bool,
     /// When the release last had objects to apply or prune. An earlier Event must not hold up the change that ends its cause.
     pub(super) written_at: u64,
-    pub(super) now: u64,
+    pub(super) is_judging: bool,
 }
 
 #[derive(Debug, Default)]
@@ -70,8 +54,8 @@ pub(super) struct EventCheck {
     pub(super) note: Option<String>,
     /// A Job from before the release had its Pods refused, and no later Job has started.
     was_refused: bool,
-    /// It stays after its Event has expired.
-    deletion_note: Option<String>,
+    /// The release has not changed the owner.
+    is_unchanged: bool,
 }
 
 fn text<'a>(event: &'a Json, pointer: &str) -> &'a str {
@@ -117,19 +101,6 @@ impl EventScan {
         }
     }
 
-    /// For any Warning about a Job that no longer exists.
-    pub(super) fn add_deleted_job(&mut self, event: &Json, owner: &str) {
-        let (name, reason) = (text(event, "/involvedObject/name"), text(event, "/reason"));
-        if FAILURE_REASONS.contains(&reason) {
-            self.deleted.push(DeletedJob {
-                name: name.to_owned(),
-                reason: reason.to_owned(),
-                failed_at: seen_at(event),
-                has_owners_name: format!("-{name}-").contains(&format!("-{owner}-")),
-            });
-        }
-    }
-
     pub(super) fn has_refused_job(&self, until: u64) -> bool {
         self.refusals.iter().any(|refusal| refusal.job_created_at.is_none() && refusal.seen_at <= until)
     }
@@ -139,11 +110,17 @@ impl EventCheck {
     pub(super) fn on_read(&mut self, scan: &EventScan, runs: &CronJobRuns, context: &JobContext<'_>) {
         self.problem = None;
         self.note = None;
-        self.judge_deleted_jobs(&scan.deleted, runs, context);
+        self.is_unchanged = !context.is_changed;
         self.judge_refusals(scan, runs, context);
-        if self.note.is_none() {
-            self.note = self.deletion_note.clone().or_else(|| scan.is_forbidden.then(|| FORBIDDEN.to_owned()));
+        if self.note.is_none() && scan.is_forbidden {
+            self.note = Some(FORBIDDEN.to_owned());
         }
+    }
+
+    /// A refusal that only a change of admission explains.
+    pub(super) fn refusal_without_change(&self) -> Option<(ProblemReason, &str)> {
+        let (reason, message) = self.problem.as_ref()?;
+        self.is_unchanged.then_some((*reason, message))
     }
 
     fn judge_refusals(&mut self, scan: &EventScan, runs: &CronJobRuns, context: &JobContext<'_>) {
@@ -158,23 +135,6 @@ impl EventCheck {
             self.problem = Some((ProblemReason::ReplicaFailure, truncate_message(&refusal.message)));
         } else {
             self.note = Some(format!("had a problem that the release may not have caused: {}", refusal.message));
-        }
-    }
-
-    fn judge_deleted_jobs(&mut self, jobs: &[DeletedJob], runs: &CronJobRuns, context: &JobContext<'_>) {
-        let new = jobs.iter().filter(|job| !runs.is_earlier(job.failed_at));
-        let Some(job) = new.max_by_key(|job| (job.has_owners_name, job.failed_at)) else { return };
-        let message = format!(
-            "may own the Job {}, which failed after the change and was deleted: {}; see its controller's log",
-            job.name, job.reason
-        );
-        self.deletion_note = Some(message.clone());
-        let was_failing =
-            runs.was_failing || jobs.iter().any(|job| job.has_owners_name && runs.is_earlier(job.failed_at));
-        let is_recent =
-            job.failed_at > context.written_at && context.now < job.failed_at + limits::DELETED_JOB_PAUSE_SECS;
-        if job.has_owners_name && is_recent && !was_failing && !context.outages.cover(job.failed_at) {
-            self.problem = Some((ProblemReason::JobFailed, truncate_message(&message)));
         }
     }
 }

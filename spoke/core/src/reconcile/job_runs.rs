@@ -1,6 +1,7 @@
 //! Judges a changed CronJob or custom resource by the last of its new Jobs that has finished.
 //!
 //! A CronJob's Jobs are first read just after the change is applied. Those that are created later have the new template.
+//! An operator may delete a Job at any time, so such a Job counts as it was when its deletion began.
 
 use proto_model::decrypted::Redactor;
 use proto_model::time::parse_unix_secs;
@@ -12,12 +13,14 @@ use super::outages::Outages;
 use crate::ledger::release::CronJobRuns;
 
 /// The reasons of the Event with which the Job controller gives up.
-pub(super) const FAILURE_REASONS: [&str; 5] =
+const FAILURE_REASONS: [&str; 5] =
     ["BackoffLimitExceeded", "DeadlineExceeded", "PodFailurePolicy", "FailedIndexes", "MaxFailedIndexesExceeded"];
 
 #[derive(Debug, Default)]
 pub(crate) struct JobCheck {
     failure: Option<FailedRuns>,
+    /// The newest Job that has been deleted.
+    last_deleted: Option<FinishedJob>,
     pub(super) events: EventCheck,
 }
 
@@ -33,12 +36,13 @@ struct FailedRuns {
 pub(super) struct JobScan {
     newest_created_at: u64,
     finished: Vec<FinishedJob>,
+    deleted: Vec<FinishedJob>,
     /// The name and scheduled time of a CronJob's last Job, if that may have been deleted between two reads.
     unseen: Option<(String, u64)>,
     pub(super) events: EventScan,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct FinishedJob {
     name: String,
     created_at: u64,
@@ -49,18 +53,35 @@ pub(super) fn created_at(object: &Json) -> u64 {
     object["metadata"]["creationTimestamp"].as_str().and_then(parse_unix_secs).unwrap_or_default()
 }
 
+fn condition<'a>(job: &'a Json, name: &str) -> Option<&'a Json> {
+    let mut all = job["status"]["conditions"].as_array().into_iter().flatten();
+    all.find(|condition| condition["type"] == name && condition["status"] == "True")
+}
+
+fn failure_reason(job: &Json) -> Option<&str> {
+    condition(job, "Failed").map(|failed| failed["reason"].as_str().unwrap_or("Failed"))
+}
+
 impl JobScan {
+    /// An operator may have its result before the Job's status shows it, so only a failure needs proof.
+    pub(super) fn add_deleted_job(&mut self, job: &Json) {
+        let has = |count: &str| job["status"][count].as_u64() > Some(0);
+        let has_only_failed_pods = has("failed") && !has("active") && !has("succeeded");
+        let cause = failure_reason(job).or(has_only_failed_pods.then_some("its Pod failed"));
+        self.deleted.push(FinishedJob {
+            name: job["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+            created_at: created_at(job),
+            failure: cause.map(|cause| format!("{cause}; the Job has been deleted, so see its controller's log")),
+        });
+    }
+
     /// Returns whether the Job has finished.
     pub(super) fn add_job(&mut self, job: &Json) -> bool {
         self.newest_created_at = self.newest_created_at.max(created_at(job));
         self.events.add_job(job);
         self.unseen.take_if(|(name, _)| job["metadata"]["name"] == **name);
-        let condition = |name: &str| {
-            let mut all = job["status"]["conditions"].as_array().into_iter().flatten();
-            all.find(|condition| condition["type"] == name && condition["status"] == "True")
-        };
-        let reason = condition("Failed").map(|failed| failed["reason"].as_str().unwrap_or("Failed"));
-        let is_finished = reason.is_some() || condition("Complete").is_some();
+        let reason = failure_reason(job);
+        let is_finished = reason.is_some() || condition(job, "Complete").is_some();
         if is_finished {
             let name = job["metadata"]["name"].as_str().unwrap_or_default().to_owned();
             let failure = reason.map(|reason| format!("{reason}; see that Job's log"));
@@ -173,8 +194,18 @@ impl JobCheck {
         self.failure.as_ref().is_some_and(|failure| failure.is_repeated)
     }
 
-    pub(super) fn forget_deleted_failure(&mut self, scan: &JobScan) {
-        self.failure.take_if(|failure| scan.finished.iter().all(|job| job.created_at != failure.last_created_at));
+    /// Adds the newest deleted Job to a scan. Once the release is no longer judged, deleting a failed Job ends its failure.
+    pub(super) fn add_deleted(&mut self, scan: &mut JobScan, is_judging: bool) {
+        for job in scan.deleted.drain(..) {
+            if self.last_deleted.as_ref().is_none_or(|last| last.created_at < job.created_at) {
+                self.last_deleted = Some(job);
+            }
+        }
+        if is_judging {
+            scan.finished.extend(self.last_deleted.clone());
+        } else {
+            self.failure.take_if(|failure| scan.finished.iter().all(|job| job.created_at != failure.last_created_at));
+        }
     }
 
     /// A failure stays after its Job has been deleted, until a later Job succeeds.

@@ -22,6 +22,7 @@ mod live_diff;
 mod live_fields;
 mod manifest;
 mod monitor;
+mod neighbours;
 mod nodes;
 mod object_list;
 mod object_state;
@@ -32,6 +33,7 @@ mod owner_scan;
 mod ownership;
 mod permit;
 mod pod_monitor;
+mod port_checks;
 mod queue;
 mod recovery;
 mod release;
@@ -268,6 +270,9 @@ impl Backend for Reconciler {
             }
             Request::Endpoints { bundle, identity, release } => {
                 self.bundle(env, &bundle).on_service_endpoints(&identity, release, outcome)
+            }
+            Request::Ports { bundle, identity, release, step } => {
+                self.bundle(env, &bundle).on_port_step(identity, release, step, outcome)
             }
             Request::Owned { bundle, scan } => {
                 self.bundle(env, &bundle).monitor(|monitor| monitor.on_owner_scan(scan, outcome))
@@ -527,6 +532,8 @@ impl Reconciler {
         let is_scan_pending = self.recovery.is_first_scan_pending(env.store.ledger());
         if report::refresh(env, &mut self.bundles, &mut self.queue, &self.watches, &self.nodes, name, is_scan_pending) {
             self.changed_reports.insert(name.to_owned());
+            self.queue
+                .push_all(self.bundles.get(name).into_iter().flat_map(|bundle| bundle.release.neighbours.watchers()));
         }
     }
 

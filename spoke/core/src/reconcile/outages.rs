@@ -170,7 +170,9 @@ pub(super) fn is_down(bundle: &Bundle) -> bool {
     bundle.targets().any(|(identity, object)| {
         let is_down = match object.judged().lasting_workload() {
             Some(workload) => is_workload_down(object, workload, has_servers),
-            None if identity.kind.is("", "Service") => object.readiness.loss.is_some(),
+            None if identity.kind.is("", "Service") => {
+                object.readiness.loss.is_some() || bundle.release.ports.is_refused(identity)
+            }
             // An operator's database, or a workload with a custom health check.
             None => {
                 let judged = object.judged();

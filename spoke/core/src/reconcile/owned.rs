@@ -1,4 +1,4 @@
-//! The workloads behind a custom resource that a release changes, or behind any CronJob of its bundle.
+//! The workloads behind the custom resources and CronJobs that a rollout watches.
 //!
 //! Each gets an [`ObjectState`] of its own, with a baseline and a Pod monitor, so the rules for a bundle's own workloads
 //! judge it. Its owner then has the worse of its own standing and theirs.
@@ -11,6 +11,9 @@
 //! | its new Pod crashes | `Fails` |
 //! | it crashed in the same way before the release | `Untried(AlreadyBroken)` |
 //!
+//! A *bystander* is an owner that the release does not change. Its status speaks for it, so behind it only two things count:
+//! containers that begin to exit, and Jobs that the API server begins to refuse.
+//!
 //! **Invariant:** nothing is read outside a rollout, unless something that was found in it still fails.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +24,8 @@ use super::job_events::JobContext;
 use super::job_runs::JobCheck;
 use super::object_state::{Judgement, ObjectState, Standing};
 use super::owner_scan::Found;
-use crate::ledger::release::Baseline;
+use super::release::workload_before;
+use crate::ledger::release::{Baseline, CronJobRuns};
 use crate::object::diff::{LiveState, LiveSummary};
 use crate::object::health::pods::Finding;
 
@@ -37,6 +41,11 @@ pub(crate) struct OwnedWorkloads {
     abandoned_jobs: BTreeSet<Identity>,
     /// When the owner was last seen without its change, in Unix seconds. `None` for a CronJob.
     pub(super) changed_at: Option<u64>,
+    pub(super) is_bystander: bool,
+    /// The ledger has the record of another owner's Jobs.
+    bystander_runs: Option<Box<CronJobRuns>>,
+    /// See [`super::owner_scan::OwnerScan::deletions_until`].
+    pub(super) deletions_until: Option<String>,
     pub(super) due_at: u64,
     /// When the last complete scan began.
     pub(super) scanned_at: Option<u64>,
@@ -45,6 +54,10 @@ pub(crate) struct OwnedWorkloads {
 }
 
 impl OwnedWorkloads {
+    pub(super) fn of_bystander() -> Self {
+        Self { is_bystander: true, ..Self::default() }
+    }
+
     pub(super) fn is_current(&self) -> bool {
         self.current_from.is_some() && self.scanned_at >= self.current_from
     }
@@ -67,16 +80,17 @@ impl OwnedWorkloads {
         let outages = context.outages;
         for (identity, cause) in self.job_failures.extract_if(.., |identity, _| !found.workloads.contains_key(identity))
         {
-            // An operator may delete a Job that has succeeded, and leave no trace of that.
+            // An operator's deleted Job counts by its last status instead.
             let created_at = self.jobs_created_at.get(&identity).copied().filter(|_| self.changed_at.is_none());
             found.jobs.add_failing(&identity.name, created_at, cause);
         }
         if self.changed_at.is_some() {
-            self.jobs.forget_deleted_failure(&found.jobs);
+            self.jobs.add_deleted(&mut found.jobs, context.is_judging);
         }
-        let runs = owner.cron_job.get_or_insert_with(|| Box::new(found.jobs.baseline(self.changed_at)));
+        let runs = if self.is_bystander { &mut self.bystander_runs } else { &mut owner.cron_job };
+        let runs = runs.get_or_insert_with(|| Box::new(found.jobs.baseline(self.changed_at)));
         if !context.is_changed {
-            // Such a CronJob is judged only by whether its Jobs can start.
+            // Such an owner is judged only by whether its Jobs can start.
             found.jobs.ignore_failed_jobs();
             found.jobs_created_at.clear();
         }
@@ -95,11 +109,16 @@ impl OwnedWorkloads {
             if identity.kind.kind == "Job" && !is_followed {
                 continue;
             }
-            let mut object = earlier.remove(&identity).unwrap_or_else(|| first_state(&identity, owner));
+            let known = earlier.remove(&identity);
+            let is_new = known.is_none();
+            let mut object = known.unwrap_or_else(|| first_state(&identity, owner));
             let subject = object.workload().map(|workload| workload.subject);
             object.readiness.has_run &= subject == live.workload.as_ref().map(|workload| workload.subject);
             object.tracked.uid = Some(live.uid.clone());
             object.observed = LiveState::Live(live);
+            if is_new && self.is_bystander {
+                object.baseline = Baseline { workload: workload_before(&object), ..Baseline::default() };
+            }
             self.workloads.insert(identity, object);
         }
         self.abandoned_jobs.retain(|identity| self.workloads.contains_key(identity));
@@ -107,9 +126,13 @@ impl OwnedWorkloads {
 
     fn counting(&self) -> impl Iterator<Item = (&Identity, Judgement<'_>)> {
         let current = self.workloads.iter().filter(|(identity, _)| !self.abandoned_jobs.contains(identity));
-        // A Job is Progressing for as long as it runs.
-        let judged = current.map(|(identity, object)| (identity, object.judged()));
-        judged.filter(|(_, object)| !object.is_running_job() || object.failed_attempt().is_some())
+        current.map(|(identity, object)| (identity, object.judged())).filter(|(_, object)| {
+            if self.is_bystander {
+                return object.has_begun_to_exit();
+            }
+            // A Job is Progressing for as long as it runs.
+            !object.is_running_job() || object.failed_attempt().is_some()
+        })
     }
 
     fn may_have_stuck_job(&self) -> bool {
@@ -183,6 +206,11 @@ impl<'a> Judgement<'a> {
 
     pub(super) fn job_problem(self) -> Option<(Health, ProblemReason, &'a str)> {
         self.job_check()?.problem()
+    }
+
+    fn has_begun_to_exit(self) -> bool {
+        let was_quiet = self.has_new_template() || self.pods().is_some_and(|(_, monitor)| monitor.was_quiet());
+        was_quiet && self.finding().is_some_and(|finding| finding.cause.is_exit())
     }
 
     fn failed_attempt(self) -> Option<&'a Finding> {

@@ -39,7 +39,7 @@ const KINDS: [(&str, &str); 7] = [
 ];
 
 /// Selects the Events that [`super::job_events`] judges.
-const JOB_WARNINGS: [(&str, &str); 2] = [("involvedObject.apiVersion", "batch/v1"), ("type", "Warning")];
+const REFUSALS: [(&str, &str); 2] = [("involvedObject.apiVersion", "batch/v1"), ("reason", "FailedCreate")];
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -75,6 +75,7 @@ pub(super) struct Root {
     pub(super) identity: Identity,
     pub(super) desired_digest: Digest,
     pub(super) was_applied: bool,
+    pub(super) is_bystander: bool,
     pub(super) uid: String,
     pub(super) owner: WorkloadOwner,
     pub(super) found: Found,
@@ -115,10 +116,19 @@ pub(super) struct OwnerScan {
     page: Option<(Vec<Json>, Option<String>)>,
     /// The owner that is being read.
     asked: Option<OwnerReference>,
-    /// Of all Jobs in the namespace.
-    job_uids: BTreeSet<String>,
-    /// The names of the CronJobs that no resource owns.
-    independent_cron_jobs: BTreeSet<String>,
+    /// Where the history of deleted Jobs was read up to.
+    pub(super) deletions_until: Option<String>,
+    deletions: Deletions,
+}
+
+/// The read of the Jobs that were deleted since the last scan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Deletions {
+    Due,
+    Requested,
+    /// The current page has them.
+    Received,
+    Done,
 }
 
 enum Search {
@@ -137,6 +147,7 @@ fn metadata<'a>(object: &'a Json, field: &str) -> &'a str {
 
 impl OwnerScan {
     pub(super) fn new(namespace: String, roots: Vec<Root>, ancestry: Ancestry, now: u64) -> Self {
+        let reads_deletions = !namespace.is_empty() && roots.iter().any(Root::may_delete_jobs);
         let wanted = match namespace.as_str() {
             // Jobs, ReplicaSets and Pods are too many to list in a whole cluster.
             "" => &KINDS[2..5],
@@ -156,14 +167,18 @@ impl OwnerScan {
             kinds,
             page: None,
             asked: None,
-            job_uids: BTreeSet::new(),
-            independent_cron_jobs: BTreeSet::new(),
+            deletions_until: None,
+            deletions: if reads_deletions { Deletions::Due } else { Deletions::Done },
         }
     }
 
     /// `None` once the scan is complete.
     pub(super) fn next_request(&mut self) -> Option<Op> {
         while let Some(kind) = self.kinds.last().cloned() {
+            if self.deletions == Deletions::Due && kind.kind == "Job" {
+                self.deletions = Deletions::Requested;
+                return Some(Op::DeletedJobs { namespace: self.namespace.clone(), since: self.deletions_until.take() });
+            }
             let Some((items, next)) = &mut self.page else { return Some(Op::ListPage(self.query(kind, None))) };
             if let Some(object) = items.pop() {
                 if let Some(unread) = self.add(&kind, &object) {
@@ -177,6 +192,9 @@ impl OwnerScan {
                     return Some(Op::ListPage(self.query(kind, Some(token))));
                 }
                 self.roots.iter_mut().for_each(|root| root.found.is_incomplete = true);
+            } else if self.deletions == Deletions::Received {
+                self.deletions = Deletions::Done;
+                self.page = None;
             } else {
                 self.kinds.pop();
                 self.page = None;
@@ -213,6 +231,11 @@ impl OwnerScan {
         if let Some(owner) = asked {
             let owners = items.first().map(|object| Owners { by_label: owner_by_label(object), ..Owners::of(object) });
             self.ancestry.insert(owner.uid, owners.unwrap_or_default());
+        } else if self.deletions == Deletions::Requested {
+            self.deletions = Deletions::Received;
+            self.deletions_until = next;
+            // A page is worked off from its end.
+            self.page = Some((items.into_iter().rev().collect(), None));
         } else if self.kinds.is_empty() {
             let root = self.roots.iter_mut().find(|root| root.found.jobs.unseen_job().is_some());
             root.into_iter().for_each(|root| root.found.jobs.add_events_of_unseen_job(&items));
@@ -224,7 +247,7 @@ impl OwnerScan {
     }
 
     fn query(&self, kind: GroupKind, page: Option<String>) -> PageQuery {
-        let fields: &[_] = if kind.is("", "Event") { &JOB_WARNINGS } else { &[] };
+        let fields: &[_] = if kind.is("", "Event") { &REFUSALS } else { &[] };
         let fields = fields.iter().map(|(field, value)| ((*field).to_owned(), (*value).to_owned())).collect();
         let (kind, namespace) = (Kind { kind, version: "v1".into() }, self.namespace.clone());
         PageQuery { kind, namespace, labels: BTreeMap::new(), fields, page, needs_only_metadata: false }
@@ -234,7 +257,7 @@ impl OwnerScan {
     fn add(&mut self, kind: &GroupKind, object: &Json) -> Option<OwnerReference> {
         let (uid, owners) = (metadata(object, "uid"), Owners::of(object));
         if kind.kind == "Event" {
-            self.add_warning(object);
+            self.add_refusal(object);
             return None;
         }
         if kind.kind == "CronJob" {
@@ -243,15 +266,10 @@ impl OwnerScan {
                 // The watch of a CronJob has only its metadata, and an Event may quote its template.
                 root.owner.redactor = Redactor::of(object);
             }
-            if owners.references.is_empty() {
-                self.independent_cron_jobs.insert(metadata(object, "name").to_owned());
-            } else {
+            if !owners.references.is_empty() {
                 self.ancestry.insert(uid.to_owned(), owners);
             }
             return None;
-        }
-        if kind.kind == "Job" {
-            self.job_uids.insert(uid.to_owned());
         }
         if kind.group == "apps" && owners.references.is_empty() {
             let installers = self.roots.iter_mut().filter(|root| root.owner.has_installed(object));
@@ -259,6 +277,7 @@ impl OwnerScan {
             return None;
         }
         match self.search(&owners, limits::OWNER_DEPTH_MAX) {
+            Search::Root(index) if self.deletions == Deletions::Received => self.roots[index].add_deleted_job(object),
             Search::Root(index) => self.roots[index].add(kind, object),
             Search::Unread(owner) => return Some(owner),
             Search::None => {}
@@ -266,26 +285,13 @@ impl OwnerScan {
         None
     }
 
-    fn add_warning(&mut self, event: &Json) {
+    fn add_refusal(&mut self, event: &Json) {
         let Ok(subject) = OwnerReference::deserialize(&event["involvedObject"]) else { return };
-        if event["reason"] == "FailedCreate" {
-            let search = self.search(&Owners { references: vec![subject], by_label: None }, limits::OWNER_DEPTH_MAX);
-            for (index, root) in self.roots.iter_mut().enumerate() {
-                let is_about_owner = matches!(search, Search::Root(found) if found == index);
-                root.found.jobs.add_refusal(event, is_about_owner, root.owner.redactor.as_ref());
-            }
-        } else if self.may_be_deleted_job_of_resource(&subject) {
-            let resources = self.roots.iter_mut().filter(|root| !is_cron_job(&root.identity));
-            resources.for_each(|root| root.found.jobs.events.add_deleted_job(event, &root.identity.name));
+        let search = self.search(&Owners { references: vec![subject], by_label: None }, limits::OWNER_DEPTH_MAX);
+        for (index, root) in self.roots.iter_mut().enumerate() {
+            let is_about_owner = matches!(search, Search::Root(found) if found == index);
+            root.found.jobs.add_refusal(event, is_about_owner, root.owner.redactor.as_ref());
         }
-    }
-
-    fn may_be_deleted_job_of_resource(&self, subject: &OwnerReference) -> bool {
-        let knows_all_jobs = !self.forbidden.contains("Job") && self.roots.iter().all(|root| !root.found.is_incomplete);
-        let is_scheduled = subject.name.rsplit_once('-').is_some_and(|(cron_job, minute)| {
-            self.independent_cron_jobs.contains(cron_job) && minute.parse::<u64>().is_ok()
-        });
-        subject.kind == "Job" && knows_all_jobs && !self.job_uids.contains(&subject.uid) && !is_scheduled
     }
 
     fn search(&self, owners: &Owners, depth: usize) -> Search {
@@ -319,12 +325,25 @@ fn get(owner: &OwnerReference, namespace: &str) -> Op {
 }
 
 impl Root {
+    /// The status and Events of a CronJob show its deleted Jobs.
+    fn may_delete_jobs(&self) -> bool {
+        !self.is_bystander && !is_cron_job(&self.identity)
+    }
+
+    fn add_deleted_job(&mut self, job: &Json) {
+        if self.may_delete_jobs() {
+            self.found.jobs.add_deleted_job(job);
+        }
+    }
+
     fn add(&mut self, kind: &GroupKind, object: &Json) {
         let (namespace, name) = (metadata(object, "namespace").to_owned(), metadata(object, "name").to_owned());
         let identity = Identity { kind: kind.clone(), namespace, name };
         match kind.kind.as_str() {
             "Pod" => return self.add_pod(object),
             "ReplicaSet" if object["spec"]["replicas"] == 0 => return,
+            // Its deletion can fail its Pods.
+            "Job" if self.may_delete_jobs() && !metadata(object, "deletionTimestamp").is_empty() => return,
             "Job" if self.found.jobs.add_job(object) => return,
             "Job" => drop(self.found.jobs_created_at.insert(identity.clone(), created_at(object))),
             _ => {}

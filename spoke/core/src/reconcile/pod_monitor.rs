@@ -1,8 +1,7 @@
 //! Decides when to read a workload's Pods, and what they mean for its health.
 //!
-//! Pods are read only while their workload is not Healthy, or while a rollout soaks a release of its bundle.
-//! A finding replaces the workload's message, and makes it
-//! Degraded once it is unlikely to pass. A workload that has never worked gets longer, because it may be waiting for a
+//! Pods are read only while their workload is not Healthy, or while a rollout watches its bundle. A finding replaces the
+//! workload's message, and makes it Degraded once it is unlikely to pass. A workload that has never worked gets longer, because it may be waiting for a
 //! database, a Secret or a node.
 //!
 //! A crash loop without a readiness probe makes a workload available for moments. Once a crash was seen, the workload
@@ -148,6 +147,11 @@ impl PodMonitor {
     /// Whether a container of an unchanged template has restarted since the release.
     pub(super) fn has_restarted_since_release(&self) -> bool {
         self.state.restarts.has_restarted
+    }
+
+    /// Whether its containers ran without exits when the watch began.
+    pub(super) fn was_quiet(&self) -> bool {
+        self.state.restarts.was_quiet()
     }
 
     /// Returns whether the finding of this read counts. A workload that was restarting before the release is judged as

@@ -9,14 +9,16 @@ use std::collections::BTreeSet;
 use proto_model::hook::Event;
 use proto_model::stored::is_default;
 use proto_model::verdict::RolloutNotice;
-use proto_model::{Digest, Identity};
+use proto_model::{Digest, Identity, ObjectProblem};
 
 use super::bundle_state::Bundle;
 use super::failed_logs::FailedLog;
 use super::foreign_services::ForeignServices;
+use super::neighbours::{AdmissionScope, Neighbours};
 use super::object_state::{Loss, ObjectState, Standing};
 use super::outages::Outages;
 use super::owner_scan::Ancestry;
+use super::port_checks::PortChecks;
 use super::{hook_effects, verdict};
 use crate::effect::Now;
 use crate::ledger::release::{Baseline, Release, ReleaseRecord, WorkloadBefore};
@@ -31,11 +33,12 @@ pub(super) struct ReleaseTracker {
     pub(super) is_soaking: bool,
     pub(super) outages: Outages,
     pub(super) foreign_services: ForeignServices,
+    pub(super) ports: PortChecks,
     /// A scan for the workloads behind its resources is in flight.
     pub(super) is_scanning: bool,
     pub(super) ancestry: Ancestry,
-    /// It changes an object that decides whether the API server admits Jobs and Pods.
-    pub(super) changes_admission: bool,
+    pub(super) admission: AdmissionScope,
+    pub(super) neighbours: Neighbours,
     /// When it last had objects to apply or prune.
     pub(super) written_at: Option<u64>,
     pub(super) failed_log: Option<Box<FailedLog>>,
@@ -44,6 +47,32 @@ pub(super) struct ReleaseTracker {
     baseline_deadline: Option<u64>,
     /// Digest of the record in the ledger.
     stored: Option<Digest>,
+}
+
+impl ReleaseTracker {
+    /// Whether this or another bundle's rollout needs the Pods to be read.
+    pub(super) fn is_watched(&self) -> bool {
+        self.is_soaking || self.neighbours.watch_pods()
+    }
+
+    /// The Services, in any bundle, that the release has broken although its objects are Healthy.
+    pub(super) fn broken_services(&self) -> impl Iterator<Item = ObjectProblem> {
+        self.foreign_services.problems().chain(self.ports.problems())
+    }
+
+    pub(super) fn has_unchecked_services(&self) -> bool {
+        self.foreign_services.is_unchecked() || self.ports.is_unchecked()
+    }
+
+    /// Keeps what a failed release has broken on record, or the next one could leave it broken and pass.
+    fn carry_over_services(&mut self, next: &mut Release, is_under_way: bool) {
+        let foreign = std::mem::take(&mut self.foreign_services);
+        let ports = std::mem::take(&mut self.ports);
+        let needs_baseline = next.needs_baseline;
+        let stays = |is_broken: bool| !is_under_way && (!needs_baseline || is_broken);
+        next.foreign_services.retain(|service| stays(foreign.has_lost(&service.identity)));
+        next.open_ports.retain(|open| stays(ports.is_refused(&open.service)));
+    }
 }
 
 /// The reads of one Service's endpoints.
@@ -139,12 +168,12 @@ impl Bundle {
             next.hooks_run.clear();
             next.can_revert_hooks = hook_effects::has_rollback_hook(self);
         }
-        let checks = std::mem::take(&mut self.release.foreign_services);
-        next.foreign_services
-            .retain(|service| !is_under_way && (!needs_baseline || checks.has_lost(&service.identity)));
+        self.release.carry_over_services(&mut next, is_under_way);
         self.release.state = next;
         self.release.baseline_deadline = None;
-        self.release.changes_admission &= !needs_baseline;
+        if needs_baseline {
+            self.release.admission = AdmissionScope::default();
+        }
         self.release.outages.on_new_release();
         self.release.failed_log.take_if(|_| rollback.is_none());
         for object in self.objects.values_mut() {
@@ -207,7 +236,7 @@ impl Bundle {
         }
         let now = time.mono_millis;
         let deadline = *self.release.baseline_deadline.get_or_insert(now + limits::BASELINE_WAIT_MILLIS);
-        let is_reading = self.release.foreign_services.is_unchecked()
+        let is_reading = self.release.has_unchecked_services()
             || self.objects.iter().any(|(identity, object)| is_being_read(identity, object));
         if now < deadline && is_reading {
             self.timer.wake_at(deadline);
@@ -218,6 +247,7 @@ impl Bundle {
             object.readiness.endpoints.take_if(|check| !check.is_forbidden);
         }
         self.release.foreign_services = ForeignServices::default();
+        self.release.ports = PortChecks::default();
         self.follow_renamed_service();
         self.release.state.needs_baseline = false;
         self.mark_release_unsaved(now);
@@ -318,9 +348,8 @@ impl Bundle {
         if self.is_pruning || !self.is_applied() {
             self.release.written_at = Some(now);
         }
-        if self.is_judging() && !self.release.changes_admission {
-            self.release.changes_admission =
-                self.objects.iter().any(|(identity, object)| changes_admission(identity, object));
+        if self.is_judging() {
+            self.release.admission.add_changes(&self.objects);
         }
     }
 
@@ -356,18 +385,6 @@ impl Bundle {
     }
 }
 
-fn changes_admission(identity: &Identity, object: &ObjectState) -> bool {
-    match (identity.kind.group.as_str(), identity.kind.kind.as_str()) {
-        ("", "ServiceAccount") | ("scheduling.k8s.io", "PriorityClass") | ("node.k8s.io", "RuntimeClass") => {
-            object.awaits_pruning()
-        }
-        ("", "Namespace" | "ResourceQuota" | "LimitRange") | ("admissionregistration.k8s.io", _) => {
-            object.target.is_some() && (object.baseline.is_changed || !object.is_applied())
-        }
-        _ => false,
-    }
-}
-
 fn is_being_read(identity: &Identity, object: &ObjectState) -> bool {
     let has_status = || crate::object::health::depth(&identity.kind) == crate::port::Depth::Whole;
     let is_unobserved =
@@ -397,7 +414,7 @@ fn record_baseline(object: &mut ObjectState, time: Now) {
     object.baseline.owned = owned.collect();
 }
 
-fn workload_before(object: &ObjectState) -> Option<Box<WorkloadBefore>> {
+pub(super) fn workload_before(object: &ObjectState) -> Option<Box<WorkloadBefore>> {
     let workload = object.workload()?;
     let earlier = object.baseline.workload.as_ref().filter(|_| workload.pods.updated == 0);
     let planned_run_secs = object.judged().pods().and_then(|(_, monitor)| monitor.planned_run_secs());

@@ -146,11 +146,13 @@ fn summarize(bundle: &Bundle, store: &LedgerStore, watches: &Watches) -> Summary
     problems.extend(prune_problems(bundle));
     let (is_unplanned, is_pruning) = (!bundle.is_fully_planned(), bundle.is_pruning || bundle.has_pending_hook_phase());
     let mut summary = report::summarize(&objects, BundleConditions { problems, is_unplanned, is_pruning });
-    if bundle.release.foreign_services.has_loss() {
-        let (problems, more) =
-            report::cap(bundle.release.foreign_services.problems().chain(summary.problems).collect());
-        summary =
-            Summary { health: Health::Degraded, problems, problems_more: summary.problems_more + more, ..summary };
+    if let Some(blocked) = &bundle.release.neighbours.blocked {
+        let health = if summary.health == Health::Healthy { Health::Progressing } else { summary.health };
+        prepend(&mut summary, vec![blocked.clone()], health);
+    }
+    let broken: Vec<_> = bundle.release.broken_services().collect();
+    if !broken.is_empty() {
+        prepend(&mut summary, broken, Health::Degraded);
     }
     if bundle.release.state.needs_baseline {
         summary.problems.iter_mut().for_each(|problem| problem.is_crashing_update = false);
@@ -163,6 +165,14 @@ fn summarize(bundle: &Bundle, store: &LedgerStore, watches: &Watches) -> Summary
         }
     }
     summary
+}
+
+fn prepend(summary: &mut Summary, mut problems: Vec<ObjectProblem>, health: Health) {
+    problems.append(&mut summary.problems);
+    let (problems, more) = report::cap(problems);
+    summary.health = health;
+    summary.problems = problems;
+    summary.problems_more += more;
 }
 
 pub(super) fn summarize_object<'a>(

@@ -55,6 +55,13 @@ pub(super) enum Request {
         identity: Identity,
         release: Digest,
     },
+    /// A step in trying the ports of a Service.
+    Ports {
+        bundle: String,
+        identity: Identity,
+        release: Digest,
+        step: super::port_checks::PortStep,
+    },
     /// A step in the search for the workloads behind changed resources.
     Owned {
         bundle: String,
@@ -135,6 +142,7 @@ impl Request {
             | Self::Diff(Comparison { bundle, .. })
             | Self::Pods { bundle, .. }
             | Self::Endpoints { bundle, .. }
+            | Self::Ports { bundle, .. }
             | Self::Owned { bundle, .. }
             | Self::StorageClass { bundle, .. }
             | Self::ChartJob { bundle, .. }

@@ -68,6 +68,8 @@ impl RequestScheduler {
             | Op::List { .. }
             | Op::ListPods { .. }
             | Op::ListPage(_)
+            | Op::DeletedJobs { .. }
+            | Op::Connect(_)
             | Op::Contents { .. } => false,
         };
         let is_suspended = || request.bundle().is_some_and(|name| env.store.ledger().is_suspended(name));

@@ -3,6 +3,7 @@
 use proto_model::Identity;
 
 use super::bundle_state::Bundle;
+use super::neighbours::AdmissionScope;
 use super::object_state::ObjectState;
 use crate::object::workload_owner::is_cron_job;
 
@@ -12,14 +13,14 @@ const UNTRIED_ADMISSION: &str = "has had no successful Job since the release, wh
 pub(super) struct UntriedChanges<'a> {
     /// The workloads that keep running.
     workloads: Vec<(&'a Identity, &'a ObjectState)>,
-    changes_admission: bool,
+    admission: &'a AdmissionScope,
 }
 
 impl<'a> UntriedChanges<'a> {
     pub(super) fn of(bundle: &'a Bundle) -> Self {
         Self {
             workloads: bundle.targets().filter(|(_, object)| object.judged().lasting_workload().is_some()).collect(),
-            changes_admission: bundle.release.changes_admission,
+            admission: &bundle.release.admission,
         }
     }
 
@@ -30,7 +31,7 @@ impl<'a> UntriedChanges<'a> {
         if !object.baseline.is_changed {
             let has_not_run =
                 is_cron_job(identity) && object.baseline.cron_job.as_ref().is_some_and(|runs| !runs.has_run);
-            return (has_not_run && self.changes_admission).then(|| UNTRIED_ADMISSION.to_owned());
+            return (has_not_run && self.admission.covers(&identity.namespace)).then(|| UNTRIED_ADMISSION.to_owned());
         }
         if is_delegated(object) || object.readiness.is_stopped_by_hand {
             return None;

@@ -54,7 +54,7 @@ pub(super) fn judge(bundle: &Bundle, summary: &Summary, nodes: &NodeMonitor) -> 
         serving.into_iter().chain(causes).chain(overridden).chain(leftovers).chain(strays).chain(gaps).chain(remarks);
     let obstacle = if verdict == Verdict::NoEvidence { others.next() } else { None };
     let notes = obstacle.into_iter().chain(hook_effects::notes(bundle)).chain(others).take(NOTES_MAX);
-    let is_own_fault = bundle.release.foreign_services.has_loss()
+    let is_own_fault = bundle.release.broken_services().any(|problem| problem.is_crashing_update)
         || troubled.iter().any(|(_, object, standing)| *standing == Standing::Fails && object.judged().is_own_fault());
 
     // Without its Pods, an eviction looks like a crash.
@@ -86,10 +86,11 @@ fn combine(bundle: &Bundle, summary: &Summary, troubled: &[Standing]) -> Verdict
     if bundle.release.state.needs_baseline {
         return Verdict::Pending;
     }
-    if troubled.contains(&Standing::Fails) || bundle.release.foreign_services.has_loss() {
+    if troubled.contains(&Standing::Fails) || bundle.release.broken_services().next().is_some() {
         return Verdict::Failing;
     }
     if troubled.contains(&Standing::Waits)
+        || bundle.release.neighbours.blocked.is_some()
         || summary.health == Health::Unknown
         || !matches!(summary.sync, Sync::Applied | Sync::Applying)
     {
@@ -103,7 +104,7 @@ fn combine(bundle: &Bundle, summary: &Summary, troubled: &[Standing]) -> Verdict
     if troubled.iter().any(|standing| matches!(standing, Standing::Untried(_))) {
         return Verdict::NoEvidence;
     }
-    if summary.sync != Sync::Applied || bundle.release.foreign_services.is_unchecked() {
+    if summary.sync != Sync::Applied || bundle.release.has_unchecked_services() {
         return Verdict::Pending;
     }
     // A change that no object has tried, such as a ConfigMap's, may be meant for the broken one.
@@ -246,8 +247,8 @@ fn remark(object: &ObjectState) -> Option<String> {
     let mut monitors = object.judged().behind().chain([object.judged()]).filter_map(Judgement::pods);
     if object.is_healthy() && monitors.any(|(_, monitor)| monitor.has_restarted_since_release()) {
         return Some(
-            "has had a container restart since the release, which did not change its Pods; check that the release is not \
-             the cause"
+            "has had a container restart since a release that did not change its Pods; check that the release is not the \
+             cause"
                 .into(),
         );
     }

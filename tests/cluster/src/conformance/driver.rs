@@ -141,6 +141,7 @@ impl Driver {
             release: release_id(variant.digest(), Variables::default().digest()),
             compared_with: None,
             is_soaking: false,
+            watches_all: false,
             rollback: Some(Rollback::default()),
             commit: String::new(),
         }));

@@ -67,6 +67,29 @@ pub async fn finalizers_block_deletion(world: &World) {
     assert_eq!(world.get(&live.identity).await, None);
 }
 
+pub async fn deleted_job_is_in_the_history(world: &World) {
+    let read = async |since| match world.run(Op::DeletedJobs { namespace: world.namespace.clone(), since }).await {
+        Outcome::Page { items, next } => (items, next),
+        other => panic!("{other:?}"),
+    };
+    let job = |name: &str| {
+        let pod = json!({"restartPolicy": "Never", "containers": [{"name": "run", "image": "busybox"}]});
+        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name, "namespace": world.namespace},
+            "spec": {"suspend": true, "template": {"spec": pod}}})
+    };
+    let earlier = world.applied(&job("earlier")).await;
+    world.remove(&earlier.identity).await;
+    let (none, since) = read(None).await;
+    assert!(none.is_empty());
+
+    world.applied(&job("kept")).await;
+    let brief = world.applied(&job("brief")).await;
+    world.remove(&brief.identity).await;
+    let (deleted, since) = read(since).await;
+    assert!(!deleted.is_empty() && deleted.iter().all(|job| job["metadata"]["name"] == "brief"), "{deleted:?}");
+    assert!(read(since).await.0.is_empty());
+}
+
 pub async fn missing_namespace_is_reported_and_created(world: &World) {
     let name = format!("{}-2", world.namespace);
     let mut manifest = world.config_map("a", json!({}));

@@ -71,6 +71,7 @@ macro_rules! conformance_cases {
             lifecycle: delete_requires_matching_resource_version
             lifecycle: deleting_missing_object_succeeds
             lifecycle: finalizers_block_deletion
+            lifecycle: deleted_job_is_in_the_history
             lifecycle: missing_namespace_is_reported_and_created
             lifecycle: terminating_namespace_rejects_new_objects
             lifecycle: crd_adds_and_removes_its_kind

@@ -2,6 +2,7 @@
 
 mod bad_updates;
 mod charts;
+mod hidden_faults;
 mod logs;
 mod on_call;
 mod outages;
@@ -43,6 +44,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     let groups = [
         bad_updates::all(),
         outages::all(),
+        hidden_faults::all(),
         slow_starts::all(),
         workloads::all(),
         logs::all(),

@@ -24,7 +24,7 @@ pub fn is_same_source(name: &str, other: &str) -> bool {
     name.split('/').next() == other.split('/').next()
 }
 
-fn watches_all(bundle: &Bundle) -> bool {
+pub(crate) fn watches_all(bundle: &Bundle) -> bool {
     bundle.is_soaking() && bundle.rollout.as_ref().is_some_and(|rollout| rollout.policy.watch == Some(Watch::All))
 }
 

@@ -136,7 +136,8 @@ impl World {
             Op::List { kind, .. } => {
                 let sets = self.objects.iter().filter(|(one, _)| {
                     one.kind == kind.kind
-                        && ["ReplicaSet", "ControllerRevision", "EndpointSlice"].contains(&&*one.kind.kind)
+                        && ["ReplicaSet", "ControllerRevision", "EndpointSlice", "NetworkPolicy"]
+                            .contains(&&*one.kind.kind)
                 });
                 vec![done(Outcome::Listed(sets.map(|(_, set)| Arc::new(set.manifest.clone())).collect()))]
             }
@@ -151,6 +152,13 @@ impl World {
                     .iter()
                     .filter(|(one, item)| one.kind == query.kind.kind && is_selected(&item.manifest));
                 vec![done(Outcome::Page { items: items.map(|(_, item)| item.manifest.clone()).collect(), next: None })]
+            }
+            Op::DeletedJobs { since, .. } => {
+                let items = since.map(|since| self.deleted_jobs[since.parse().unwrap()..].to_vec()).unwrap_or_default();
+                vec![done(Outcome::Page { items, next: Some(self.deleted_jobs.len().to_string()) })]
+            }
+            Op::Connect(addresses) => {
+                vec![done(Outcome::Connected(addresses.iter().map(|address| (self.reply)(address.port())).collect()))]
             }
             Op::As(_, op) => self.execute(id, *op),
         }

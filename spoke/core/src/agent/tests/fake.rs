@@ -12,7 +12,7 @@ use super::cluster::live;
 use super::log::describe;
 use crate::agent::{Agent, Effect, Event, Now};
 use crate::ledger;
-use crate::port::{Depth, Failure, Kind, KubeEvent, Live, Observation, Reason};
+use crate::port::{Depth, Failure, Kind, KubeEvent, Live, Observation, Reason, Reply};
 use crate::session::unpack::tests::pack;
 
 #[derive(Clone, Debug)]
@@ -39,6 +39,10 @@ pub(super) struct World {
     pub(super) immutable: BTreeSet<String>,
     /// Changes each applied object before it is stored, as defaults and mutating webhooks do.
     pub(super) mutate: fn(&mut Json),
+    /// How Pods reply to a connection to a port.
+    pub(super) reply: fn(u16) -> Reply,
+    /// The history of deleted Jobs.
+    pub(super) deleted_jobs: Vec<Json>,
     pub(super) stores_fail: bool,
     /// Writes of records with this key prefix fail because the ledger is full.
     pub(super) full: Option<String>,
@@ -118,6 +122,8 @@ impl World {
             failures: BTreeMap::new(),
             immutable: BTreeSet::new(),
             mutate: |_| {},
+            reply: |_| Reply::Missing,
+            deleted_jobs: Vec::new(),
             stores_fail: false,
             full: None,
             is_response_lost: false,

@@ -1,13 +1,12 @@
-//! Tests the failures of Jobs that only Events show. The tests play the Job and CronJob controllers.
+//! Tests the failures of Jobs that their status does not keep. The tests play the Job and CronJob controllers.
 
 use proto_model::time::utc;
-use proto_model::variant::Settings;
 use proto_model::verdict::Rollback;
 use proto_model::verdict::Verdict::{Failing, Passing, Pending};
 use serde_json::{Value as Json, json};
 
 use super::fake::{config, failure, permit};
-use super::shop::{SHOP, Shop, deployment, ready};
+use super::shop::{OTHER, Shop, deployment, ready};
 use crate::port::Reason;
 
 const NO_ACCOUNT: &str = "Error creating: pods \"run-\" is forbidden: error looking up service account shop/reporter: \
@@ -85,9 +84,16 @@ impl Shop {
     }
 
     /// The Job comes and goes between two scans.
-    fn fail_deleted_job(&mut self, name: &str) -> &mut Self {
-        let uid = format!("job-{}", self.now());
-        self.warn("Job", name, &uid, "BackoffLimitExceeded", "Job has reached the specified backoff limit").after(20)
+    fn run_and_delete_job(&mut self, owner: &str, status: Json) -> &mut Self {
+        let name = format!("run-{}", self.after(1).now());
+        self.create_job(&name, owner, status).delete_job(&name).after(20)
+    }
+
+    pub(super) fn delete_job(&mut self, name: &str) -> &mut Self {
+        let job = self.world.object_mut(name).manifest.clone();
+        self.world.deleted_jobs.push(job);
+        self.world.objects.retain(|identity, _| identity.name != name);
+        self
     }
 }
 
@@ -154,70 +160,82 @@ fn spoke_that_may_not_list_events_says_so() {
 }
 
 #[test]
-fn operators_deleted_job_holds_the_soak_while_it_keeps_failing() {
-    let mut shop = Shop::new(&cache(1));
-    shop.release(&cache(2)).after(20).is(Passing, "");
-    for _ in 0..5 {
-        shop.fail_deleted_job("main-migrate").is(Pending, "Job main-migrate").after(20).is(Pending, "");
+fn operators_deleted_job_fails_the_release_until_a_later_one_does_not_fail() {
+    let gave_up = json!({"conditions": [{"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded"}]});
+    for (failed, cause) in [(json!({"failed": 1}), "its Pod failed"), (gave_up, "BackoffLimitExceeded")] {
+        // Rook deletes a Job as soon as it has the result, which is before the Pod has ended.
+        for retry in [json!({"succeeded": 1, "failed": 1}), json!({"active": 1, "failed": 1})] {
+            let mut shop = Shop::new(&cache(1));
+            shop.release(&cache(2)).after(20).is(Passing, "");
+            shop.run_and_delete_job("main", failed.clone())
+                .is(Failing, cause)
+                .after(600)
+                .is(Failing, "has been deleted");
+            shop.run_and_delete_job("main", failed.clone()).is_crashing(cause);
+            shop.run_and_delete_job("main", retry).is(Passing, "").after(600).is(Passing, "");
+        }
     }
-    shop.after(40).is(Passing, "Job main-migrate, which failed after the change and was deleted");
-    shop.world.objects.retain(|identity, _| identity.kind.kind != "Event");
-    shop.after(20).end_rollout().after(20).is(Passing, "Job main-migrate");
-    shop.release(&cache(3)).after(20);
-    assert!(!format!("{:?}", shop.status().notes).contains("main-migrate"));
 }
 
 #[test]
-fn deleted_job_only_gets_a_note_if_the_release_may_be_innocent() {
-    Shop::new(&cache(1)).release(&cache(2)).after(20).fail_deleted_job("maintenance").is(Passing, "Job maintenance");
-
+fn pod_that_fails_because_its_job_is_being_deleted_does_not_count() {
     let mut shop = Shop::new(&cache(1));
-    shop.fail_deleted_job("main-backup").release(&cache(2)).after(20);
-    assert!(!format!("{:?}", shop.is(Passing, "").status().notes).contains("main-backup"));
-    shop.fail_deleted_job("main-backup").is(Passing, "Job main-backup");
+    shop.release(&cache(2)).after(20).run_and_delete_job("main", json!({"active": 1}));
+    let mut last_state = shop.world.deleted_jobs[0].clone();
+    last_state["status"] = json!({"failed": 1});
+    shop.world.deleted_jobs.push(last_state);
+    shop.after(20).is(Passing, "");
 }
 
 #[test]
-fn jobs_of_other_owners_get_no_note() {
+fn deleted_job_does_not_count_if_the_release_may_be_innocent() {
+    let failed = || json!({"failed": 1});
     let mut shop = Shop::new(&cache(1));
     shop.world.put(object("batch/v1", "CronJob", "main-report"));
-    shop.release(&cache(2)).after(20).create_job("main-kept", "main-report", json!({}));
-    shop.warn("Job", "main-kept", "main-kept", "DeadlineExceeded", "Job was active longer than specified deadline");
-    let notes = format!("{:?}", shop.fail_deleted_job("main-report-28333334").is(Passing, "").status().notes);
-    assert!(!notes.contains("Job main"), "{notes}");
+    shop.run_and_delete_job("main", failed()).release(&cache(2)).after(20).is(Passing, "");
+    shop.run_and_delete_job("main-report", failed()).is(Passing, "");
+
+    let [unchanged] = cache(1);
+    let mut shop = Shop::new(&cache(1));
+    shop.release(&[unchanged, config("settings", "1")]).after(20).run_and_delete_job("main", failed());
+    shop.after(60).is(Passing, "");
 }
 
-/// A known fault, listed in docs/known-faults.md: the release should not pass without a warning.
 #[test]
-fn known_fault_blocked_cron_job_of_another_bundle_goes_unnoticed() {
+fn release_that_blocks_a_cron_job_of_another_bundle_holds_its_soak() {
     let mut shop = Shop::new(&[config("settings", "1")]);
-    shop.world.assign("main/other", Settings::default(), &[cron_job(1)]);
-    shop.release(&[config("settings", "1"), quota()]).refuse_job().is(Passing, "");
-    for report in [SHOP, "main/other"].map(|bundle| shop.world.report(bundle)) {
-        assert!(report.is_passing() && !format!("{:?}", report.release.notes).contains("cannot create"));
+    shop.add_neighbour(&[cron_job(1)], false).release(&[config("settings", "1"), quota()]);
+    shop.refuse_job().after(20).is(Pending, "cannot create a Job: exceeded quota");
+    shop.end_rollout().after(120).is(Pending, "exceeded quota");
+    shop.assign(&[config("settings", "1")], permit(1), Some(Rollback::default())).after(60).is(Passing, "");
+    assert!(shop.world.report(OTHER).is_passing());
+    shop.world.log();
+    assert!(!shop.after(600).world.log().iter().any(|line| line.starts_with("list")));
+}
+
+#[test]
+fn refusal_in_another_bundle_holds_no_release_that_cannot_be_its_cause() {
+    let mut elsewhere = quota();
+    elsewhere["metadata"]["namespace"] = "default".into();
+    for (added, was_refused) in [(quota(), true), (elsewhere, false), (config("more", "1"), false)] {
+        let mut shop = Shop::new(&[config("settings", "1")]);
+        shop.add_neighbour(&[cron_job(1)], true);
+        if was_refused {
+            shop.refuse_job();
+        }
+        shop.release(&[config("settings", "1"), added]).refuse_job().after(60).is(Passing, "");
+        assert!(shop.world.report(OTHER).is_passing());
     }
 }
 
-/// A known fault, listed in docs/known-faults.md: the release should not pass without a warning.
 #[test]
-fn known_fault_blocked_cron_job_of_an_unchanged_resource_goes_unnoticed() {
-    for (version, verdict) in [(1, Passing), (2, Pending)] {
+fn blocked_cron_job_behind_a_resource_holds_the_soak_even_if_that_is_unchanged() {
+    for version in [1, 2] {
         let mut shop = Shop::new(&cache(1));
         let mut owned = cron_job(1);
         owned["metadata"]["ownerReferences"] = json!([{"uid": shop.uid_of("main")}]);
         shop.world.put(owned);
         let [resource] = cache(version);
-        assert_eq!(shop.release(&[resource, quota()]).refuse_job().is(verdict, "").status().notes, []);
+        shop.release(&[resource, quota()]).refuse_job().after(20).is(Pending, "exceeded quota");
     }
-}
-
-/// A known fault, listed in docs/known-faults.md: the release should not pass without a warning. The Job controller
-/// records no Warning for a Job that still has attempts left.
-#[test]
-fn known_fault_job_that_is_deleted_at_its_first_failed_pod_goes_unnoticed() {
-    let mut shop = Shop::new(&cache(1));
-    let notes = shop.release(&cache(2)).after(14).status().notes;
-    shop.create_job("main-migrate", "main", json!({"failed": 1})).after(5);
-    shop.world.objects.retain(|identity, _| identity.name != "main-migrate");
-    assert_eq!(shop.after(20).is(Passing, "").status().notes, notes);
 }

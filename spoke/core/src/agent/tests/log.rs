@@ -94,6 +94,8 @@ pub(super) fn describe(op: &Op) -> String {
         Op::List { kind, .. } => format!("list {}", kind.kind),
         Op::ListPods { .. } => "list Pod".into(),
         Op::ListPage(query) => format!("list {}", query.kind.kind),
+        Op::DeletedJobs { .. } => "list deleted Job".into(),
+        Op::Connect(addresses) => format!("connect {addresses:?}"),
         Op::As(account, op) => format!("as {}: {}", account.name, describe(op)),
     }
 }

@@ -92,11 +92,12 @@ fn resource_of_an_unknown_operator_has_the_verdict_of_its_workload() {
 }
 
 #[test]
-fn only_a_rollout_that_changes_the_resource_reads_its_workloads() {
+fn only_a_rollout_reads_the_workloads_of_a_resource() {
     let mut shop = installed("Deployment");
     assert_eq!(shop.lists_in(600), 0);
-    assert_eq!(shop.release(&[cache(1)[0].clone(), config("settings", "1")]).lists_in(60), 0);
-    assert!(shop.assign(&cache(2), permit(1), None).lists_in(60) > 0);
+    let unchanged = shop.release(&[cache(1)[0].clone(), config("settings", "1")]).lists_in(300);
+    let changed = shop.assign(&cache(2), permit(1), None).lists_in(300);
+    assert!(0 < unchanged && unchanged * 2 < changed, "{unchanged} and {changed}");
     assert_eq!(shop.end_rollout().after(5).lists_in(600), 0);
 }
 
@@ -147,12 +148,12 @@ fn kafka_is_judged_by_the_brokers_of_its_node_pools() {
 }
 
 #[test]
-fn operators_new_job_fails_the_release_until_it_is_deleted() {
+fn operators_new_job_fails_the_release_until_it_is_deleted_after_the_rollout() {
     let mut shop = installed("Deployment");
-    shop.release(&cache(2)).after(1).put_failed_job("migrate", "main");
+    shop.release(&cache(2)).after(20).is(Passing, "").put_failed_job("migrate", "main");
     shop.after(20).is(Failing, "its Job migrate has failed");
-    shop.world.objects.retain(|identity, _| identity.name != "migrate");
-    shop.after(20).is(Passing, "");
+    shop.delete_job("migrate").after(20).is(Failing, "its Job migrate has failed");
+    shop.end_rollout().after(20).is(Passing, "");
 }
 
 #[test]

@@ -5,7 +5,9 @@ use proto_model::verdict::Rollback;
 use proto_model::verdict::Verdict::{Failing, Passing};
 use serde_json::{Value as Json, json};
 
-use super::shop::{Shop, deployment, ready, service};
+use super::fake::failure;
+use super::shop::{SHOP, Shop, deployment, ready, service};
+use crate::port::{Reason, Reply};
 
 const UNKNOWN: &str = "neither declare nor probe";
 
@@ -62,12 +64,114 @@ fn only_a_change_to_an_unknown_number_counts() {
     }
 }
 
-/// A known fault, listed in docs/known-faults.md: nothing shows on which ports these Pods listen.
-#[test]
-fn known_fault_wrong_number_for_pods_without_ports_only_gets_a_note() {
+const REFUSED: &str = "now refuse connections to port";
+
+fn only<const PORT: u16>(port: u16) -> Reply {
+    if port == PORT { Reply::Accepted } else { Reply::Refused }
+}
+
+/// Its Pods declare no port, and listen on 8080.
+fn listening() -> Shop {
     let mut shop = installed([0, 0]);
-    release(&mut shop, &[web(1, [0, 0]), front(8081)], 8081);
+    shop.world.reply = only::<8080>;
+    shop
+}
+
+fn connections(shop: &mut Shop) -> usize {
+    shop.world.log().iter().filter(|line| line.starts_with("connect")).count()
+}
+
+#[test]
+fn port_that_no_longer_answers_fails_until_it_is_corrected_or_rolled_back() {
+    for is_rollback in [false, true] {
+        let mut shop = listening();
+        release(&mut shop, &[web(1, [0, 0]), front(8081)], 8081);
+        shop.is_crashing("now refuse connections to port 8081").restart().after(200).is(Failing, REFUSED).end_rollout();
+        release(&mut shop, &[web(2, [0, 0]), front(8081)], 8081);
+        shop.is(Failing, REFUSED);
+        shop.assign(&[web(2, [0, 0]), front(8080)], Permit::default(), is_rollback.then(Rollback::default));
+        shop.serves(&[("http", 8080)]).after(30).is(Passing, "");
+    }
+}
+
+#[test]
+fn port_that_answers_needs_no_declaration() {
+    let mut shop = installed([8080, 8080]);
+    shop.world.reply = |_| Reply::Accepted;
+    shop.world.log();
+    release(&mut shop, &[web(1, [8080, 8080]), front(8081)], 8081);
+    assert_eq!(shop.after(600).is(Passing, "").status().notes, []);
+    assert_eq!(connections(&mut shop), 2, "one before the update, and one after it");
+}
+
+#[test]
+fn pods_that_move_away_from_their_service_fail_in_any_bundle() {
+    for is_own_service in [true, false] {
+        let objects = |version, port| [web(version, [port, 0])].into_iter().chain(is_own_service.then(|| front(8080)));
+        let mut shop = Shop::new(&Vec::from_iter(objects(1, 8080)));
+        if !is_own_service {
+            shop.add_neighbour(&[front(8080)], false);
+        }
+        shop.serves(&[("http", 8080)]).world.reply = only::<8080>;
+        shop.release(&Vec::from_iter(objects(2, 9090))).world.reply = only::<9090>;
+        shop.pods("web", &[ready()]).after(30).is(Failing, REFUSED);
+        assert!(!shop.world.report(SHOP).has_crashing_update(), "without a probe, the Pods may still be starting");
+    }
+}
+
+#[test]
+fn renamed_port_must_answer_too() {
+    let mut renamed = front(8081);
+    renamed["spec"]["ports"][0]["name"] = "web".into();
+    listening().release(&[web(1, [0, 0]), renamed]).serves(&[("web", 8081)]).after(30).is(Failing, REFUSED);
+}
+
+#[test]
+fn port_that_never_answered_is_no_evidence() {
+    let mut with_metrics = front(8080);
+    with_metrics["spec"]["ports"].as_array_mut().unwrap().push(json!({"name": "metrics", "port": 9100}));
+    let mut shop = listening();
+    shop.release(&[web(1, [0, 0]), with_metrics])
+        .serves(&[("http", 8080), ("metrics", 9100)])
+        .after(30)
+        .is(Passing, "");
+}
+
+#[test]
+fn network_policy_that_may_keep_the_spoke_out_is_no_evidence() {
+    let policy = |app: &str| {
+        json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
+            "metadata": {"name": "ingress", "namespace": "shop"}, "spec": {"podSelector": {"matchLabels": {"app": app}}}})
+    };
+    let moved = [web(1, [0, 0]), front(8081)];
+    for (app, verdict, text) in [("web", Passing, UNKNOWN), ("other", Failing, REFUSED)] {
+        let mut shop = listening();
+        shop.world.put(policy(app));
+        release(&mut shop, &moved, 8081);
+        shop.is(verdict, text);
+    }
+
+    let mut shop = listening();
+    shop.world.failures.insert("list NetworkPolicy".into(), failure(Reason::Forbidden, "forbidden"));
+    release(&mut shop, &moved, 8081);
     shop.is(Passing, UNKNOWN);
+
+    let mut shop = listening();
+    shop.world.reply = |port| if port == 8080 { Reply::Accepted } else { Reply::Missing };
+    release(&mut shop, &moved, 8081);
+    shop.is(Passing, UNKNOWN);
+}
+
+#[test]
+fn only_a_rollout_that_changes_a_port_causes_connections() {
+    let mut shop = listening();
+    let mut labelled = front(8080);
+    labelled["metadata"]["labels"] = json!({"version": "2"});
+    release(&mut shop, &[web(2, [0, 0]), labelled], 8080);
+    assert_eq!(connections(shop.is(Passing, "").end_rollout()), 0);
+    release(&mut shop, &[web(3, [8080, 0]), front(8080)], 8080);
+    assert_eq!(connections(shop.is(Passing, "").end_rollout().after(5)), 2);
+    assert_eq!(shop.after(3_600).world.log(), [""; 0]);
 }
 
 #[test]

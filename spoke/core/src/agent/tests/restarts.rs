@@ -1,15 +1,14 @@
 //! Tests releases that make the containers of an unchanged workload restart, while its Pods read Ready.
 
-use proto_model::variant::Settings;
 use proto_model::verdict::Rollback;
 use proto_model::verdict::Verdict::{Failing, Passing, Pending};
 use serde_json::{Value as Json, json};
 
 use super::fake::{config, permit};
-use super::shop::{SHOP, Shop, deployment, ready};
+use super::shop::{OTHER, SHOP, Shop, deployment, ready};
 use crate::object::health::pods::tests::{exit, running};
 
-const NOTE: &str = "has had a container restart since the release";
+const NOTE: &str = "has had a container restart since a release";
 
 fn objects(setting: &str) -> [Json; 2] {
     [deployment("worker", 1), config("settings", setting)]
@@ -108,36 +107,94 @@ fn pods_of_an_unchanged_workload_are_read_slowly_and_only_during_the_rollout() {
     assert_eq!(lists(shop.end_rollout()), 0);
 }
 
-/// A known fault, listed in docs/known-faults.md: the release should not pass without a warning.
-#[test]
-fn known_fault_restarts_in_another_bundle_go_unnoticed() {
+fn with_neighbour(is_dependent: bool) -> Shop {
     let mut shop = Shop::new(&[config("settings", "1")]);
-    shop.world.assign("main/other", Settings::default(), &[deployment("worker", 1)]);
-    shop.pods("worker", &[ready()]).after(60).release(&[config("settings", "2")]);
-    for _ in 0..4 {
-        restart_after(&mut shop, "worker-0", 60);
-    }
-    assert_eq!(shop.after(30).is(Passing, "").status().notes, []);
-    let other = shop.world.report("main/other");
-    assert!(other.is_passing() && other.release.notes.is_empty());
+    shop.add_neighbour(&[deployment("worker", 1)], is_dependent).pods("worker", &[ready()]).after(200);
+    shop
 }
 
-/// A known fault, listed in docs/known-faults.md: the release should not pass without a warning.
 #[test]
-fn known_fault_restarts_behind_an_unchanged_resource_go_unnoticed() {
-    let cache = |version: u32| {
-        json!({"apiVersion": "example.com/v1", "kind": "Cache", "metadata": {"name": "main", "namespace": "shop"},
-            "spec": {"version": version}})
-    };
-    for (version, verdict) in [(1, Passing), (2, Failing)] {
-        let mut shop = Shop::new(&[cache(1), config("settings", "1")]);
-        let mut worker = deployment("worker", 1);
-        worker["metadata"]["ownerReferences"] = json!([{"uid": shop.world.object_mut("main").uid}]);
-        shop.world.put(worker);
-        shop.pods("worker", &[ready()]).after(60).release(&[cache(version), config("settings", "2")]);
+fn restarts_in_a_watched_bundle_fail_that_bundle() {
+    for (is_dependent, watches_all, verdict) in
+        [(true, false, Failing), (false, true, Failing), (false, false, Passing)]
+    {
+        let mut shop = with_neighbour(is_dependent);
+        shop.notice.watches_all = watches_all;
+        shop.release(&[config("settings", "2")]);
         for _ in 0..4 {
             restart_after(&mut shop, "worker-0", 60);
         }
-        assert_eq!(shop.after(30).is(verdict, "").status().notes, []);
+        assert_eq!(shop.after(30).world.report(OTHER).release.verdict, Some(verdict));
+        shop.assign(&[config("settings", "1")], permit(0), Some(Rollback::default())).after(400);
+        assert!(shop.world.report(OTHER).is_passing());
+        shop.world.log();
+        assert_eq!(shop.after(600).world.log(), [""; 0]);
     }
+}
+
+#[test]
+fn dependent_that_restarted_before_the_release_keeps_passing() {
+    let mut shop = with_neighbour(true);
+    for _ in 0..4 {
+        restart_after(&mut shop, "worker-0", 600);
+    }
+    shop.release(&[config("settings", "2")]);
+    for _ in 0..4 {
+        assert!(restart_after(&mut shop, "worker-0", 60).after(30).world.report(OTHER).is_passing());
+    }
+    // These restarts are old by the time of the next release.
+    shop.end_rollout().after(7_200).release(&[config("settings", "3")]);
+    assert!(restart_after(&mut shop, "worker-0", 600).after(60).world.report(OTHER).is_passing());
+}
+
+fn cache(version: u32) -> Json {
+    json!({"apiVersion": "example.com/v1", "kind": "Cache", "metadata": {"name": "main", "namespace": "shop"},
+        "spec": {"version": version}})
+}
+
+fn operate_worker(shop: &mut Shop) -> &mut Shop {
+    let mut worker = deployment("worker", 1);
+    worker["metadata"]["ownerReferences"] = json!([{"uid": shop.world.object_mut("main").uid}]);
+    shop.world.put(worker);
+    shop.pods("worker", &[ready()]).after(60)
+}
+
+#[test]
+fn restarts_behind_a_resource_fail_the_release_even_if_it_is_unchanged() {
+    for version in [1, 2] {
+        let mut shop = Shop::new(&[cache(1), config("settings", "1")]);
+        operate_worker(&mut shop).release(&[cache(version), config("settings", "2")]);
+        for _ in 0..4 {
+            restart_after(&mut shop, "worker-0", 60);
+        }
+        shop.after(30).is(Failing, "Pod worker-0, container app");
+        shop.assign(&[cache(1), config("settings", "1")], permit(0), Some(Rollback::default()))
+            .after(400)
+            .is(Passing, "");
+        shop.world.log();
+        assert_eq!(shop.after(600).world.log(), [""; 0]);
+    }
+}
+
+#[test]
+fn restarts_behind_a_dependents_resource_fail_the_dependent() {
+    let mut shop = Shop::new(&[config("settings", "1")]);
+    operate_worker(shop.add_neighbour(&[cache(1)], true)).release(&[config("settings", "2")]);
+    for _ in 0..4 {
+        restart_after(&mut shop, "worker-0", 60);
+    }
+    assert_eq!(shop.after(30).world.report(OTHER).release.verdict, Some(Failing));
+}
+
+#[test]
+fn other_trouble_behind_an_unchanged_resource_holds_no_release() {
+    let objects = |setting| [cache(1), config("settings", setting)];
+    let mut shop = Shop::new(&objects("1"));
+    operate_worker(&mut shop).crash("worker").after(60).release(&objects("2"));
+    assert_eq!(shop.after(60).crash("worker").after(60).is(Passing, "").status().notes, []);
+
+    let mut shop = Shop::new(&objects("1"));
+    operate_worker(&mut shop).release(&objects("2")).after(60);
+    let now = shop.now();
+    shop.pods("worker", &[running(now, false)]).after(300).is(Passing, "");
 }

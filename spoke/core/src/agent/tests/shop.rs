@@ -10,6 +10,7 @@ use super::fake::{World, parts};
 use crate::object::health::pods::tests::{crash_loop, pod, running, waiting};
 
 pub(super) const SHOP: &str = "main/shop";
+pub(super) const OTHER: &str = "main/other";
 
 pub(super) fn deployment(name: &str, version: u32) -> Json {
     json!({"apiVersion": "apps/v1", "kind": "Deployment",
@@ -61,6 +62,7 @@ impl Shop {
             release: Digest::default(),
             compared_with: None,
             is_soaking: true,
+            watches_all: false,
             rollback: None,
             commit: String::new(),
         };
@@ -94,6 +96,14 @@ impl Shop {
     pub(super) fn end_rollout(&mut self) -> &mut Self {
         (self.notice.is_soaking, self.notice.compared_with) = (false, Some(self.notice.release));
         self.world.hub(ToSpoke::RolloutNotice(self.notice.clone()));
+        self
+    }
+
+    /// Installs the bundle `main/other`, outside any rollout.
+    pub(super) fn add_neighbour(&mut self, objects: &[Json], is_dependent: bool) -> &mut Self {
+        let depends_on =
+            Vec::from_iter(is_dependent.then(|| Dependency { bundle: SHOP.into(), until: Until::Installed }));
+        self.world.assign(OTHER, Settings { depends_on, ..Settings::default() }, objects);
         self
     }
 
@@ -174,7 +184,7 @@ impl Shop {
         let ports = Vec::from_iter(ports.iter().map(|(name, number)| json!({"name": name, "port": number})));
         self.world.put(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
             "metadata": {"name": "slice", "namespace": "shop"}, "ports": ports,
-            "endpoints": [{"conditions": {"ready": true}}]}));
+            "endpoints": [{"conditions": {"ready": true}, "addresses": ["192.0.2.1"], "targetRef": {"kind": "Pod"}}]}));
         self
     }
 

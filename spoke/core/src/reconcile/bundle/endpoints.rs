@@ -16,6 +16,7 @@ use crate::port::{Kind, Op, Outcome};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::exposure::{self, service_of};
 use crate::reconcile::object_state::{Loss, ObjectState};
+use crate::reconcile::port_checks::{self, PortStep};
 use crate::reconcile::release::EndpointCheck;
 use crate::reconcile::request::{Request, into_failure};
 use crate::reconcile::{dependencies, foreign_services};
@@ -38,6 +39,33 @@ impl BundleReconciler<'_> {
             }
             let op = list_endpoints(identity.namespace.clone(), identity.name.clone());
             let request = Request::Endpoints { bundle: self.name.to_owned(), identity, release };
+            self.requests.send(&mut self.env, self.bundles, request, op);
+        }
+        for identity in port_checks::due(self.bundles, self.name, self.now) {
+            if !self.admit() {
+                return;
+            }
+            let first = self.bundle_mut().map(|bundle| bundle.release.ports.start(&identity));
+            self.send_port_step(identity, release, first);
+        }
+    }
+
+    pub(in crate::reconcile) fn on_port_step(
+        &mut self,
+        identity: Identity,
+        release: Digest,
+        step: PortStep,
+        outcome: Outcome,
+    ) {
+        if self.bundles.get(self.name).is_some_and(|bundle| bundle.release.state.id == release) {
+            let next = port_checks::on_response(self.bundles, self.name, &identity, step, outcome, self.now);
+            self.send_port_step(identity, release, next);
+        }
+    }
+
+    fn send_port_step(&mut self, identity: Identity, release: Digest, next: Option<(PortStep, Op)>) {
+        if let Some((step, op)) = next {
+            let request = Request::Ports { bundle: self.name.to_owned(), identity, release, step };
             self.requests.send(&mut self.env, self.bundles, request, op);
         }
     }
@@ -83,6 +111,10 @@ impl BundleReconciler<'_> {
                     object.baseline.port_targets.get_or_insert(Box::new(targets));
                 }
                 check.has_result = true;
+            }
+            // The connections may be about to prove the number.
+            Ok(_) if mismatch.is_some() && bundle.release.ports.is_unchecked() => {
+                check.due_at = Some(self.now + limits::ENDPOINTS_SETTLE_MILLIS);
             }
             Ok(_) if loss.is_some() && !check.is_suspect => {
                 (check.is_suspect, check.due_at) = (true, Some(self.now + limits::ENDPOINTS_SETTLE_MILLIS));
@@ -193,6 +225,9 @@ fn compare_ports(bundle: &Bundle, identity: &Identity, slices: &[Arc<Json>]) -> 
     let targets = ports::targets(slices, &pods);
     let mut numeric = targets.clone();
     numeric.retain(|name, _| !service.has_named_target(name));
+    if bundle.release.ports.has_proved(identity, numeric.values().map(|target| target.number)) {
+        return (targets, None);
+    }
     let mismatch = object.baseline.port_targets.as_ref().and_then(|before| ports::mismatch(before, &numeric, &pods));
     (targets, mismatch)
 }

@@ -31,7 +31,7 @@ use super::permit::PruneScope;
 use super::queue::WorkQueue;
 use super::scheduler::RequestScheduler;
 use super::watches::Watches;
-use super::{cross_checks, dependencies, exposure, outages, permit};
+use super::{cross_checks, dependencies, exposure, neighbours, outages, permit};
 use crate::backend::Env;
 use crate::ledger::Ledger;
 use crate::object::diff::SyncAction;
@@ -74,6 +74,7 @@ impl<'a> BundleReconciler<'a> {
 
     /// Runs a full pass.
     pub(super) fn reconcile(&mut self) {
+        neighbours::follow_watchers(self.bundles, self.name);
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         bundle.queued_steps.clear();
         bundle.release.is_soaking =
@@ -92,6 +93,8 @@ impl<'a> BundleReconciler<'a> {
                 self.execute(steps);
             }
         }
+        let watches_all = self.notice.is_some_and(|notice| notice.watches_all);
+        neighbours::watch_others(self.bundles, self.queue, self.env.store, self.name, watches_all);
         let down = dependencies::down(self.bundles, self.env.store, self.name);
         if let Some(bundle) = self.bundles.get_mut(self.name).filter(|_| self.ledger.is_assigned(self.name)) {
             outages::observe(bundle, down, self.env.cx.time());

@@ -44,6 +44,7 @@ struct PassContext {
     is_installed: bool,
     is_judging: bool,
     is_soaking: bool,
+    is_watched: bool,
     needs_baseline: bool,
 }
 
@@ -62,8 +63,8 @@ fn update_monitor<'a>(object: &'a mut ObjectState, bundle: &PassContext) -> Opti
         is_established: !bundle.is_judging,
         runs_behind_pause: judged.manually_paused().is_some() && workload.pods.updated > 0,
         exposure: judged.exposure(),
-        is_soaking: bundle.is_soaking && object.is_applied() && !bundle.needs_baseline,
-        has_new_template: judged.has_new_template(),
+        is_soaking: bundle.is_watched && object.is_applied() && !bundle.needs_baseline,
+        has_new_template: bundle.is_soaking && judged.has_new_template(),
         now: bundle.now,
     };
     let mut due_at = object.readiness.pods.get_or_insert_default().update(&inputs);
@@ -88,6 +89,7 @@ impl Monitor<'_> {
             is_installed: self.bundle.installed,
             is_judging: self.bundle.is_judging(),
             is_soaking: self.bundle.release.is_soaking,
+            is_watched: self.bundle.release.is_watched(),
             needs_baseline: self.bundle.release.state.needs_baseline,
         };
         let bundle = &mut *self.bundle;
@@ -162,7 +164,7 @@ impl Monitor<'_> {
             && self.object(identity).is_some_and(|object| object.judged().has_new_template());
         let is_judging = self.bundle.is_judging() && has_release;
         let is_applied = self.object(identity).is_some_and(ObjectState::is_applied);
-        if is_judging && is_applied && self.bundle.release.is_soaking && !scan.is_soaking {
+        if has_release && is_applied && self.bundle.release.is_watched() && !scan.is_soaking {
             scan.restarts = Some(restarts);
         }
         scan.planned_exits = self.object(identity).and_then(|object| object.judged().planned_exits(is_judging));
@@ -303,7 +305,8 @@ impl Monitor<'_> {
 
     fn delete_stuck_pod(&mut self, identity: &Identity, read: PodRead, pod: StuckPod) {
         let is_as_assigned = self.object(identity).is_some_and(|object| {
-            let is_in_sync = object.is_owned || object.target.is_some() && object.is_applied() && !object.is_drifted();
+            let is_behind_change = object.is_owned && object.baseline.is_changed;
+            let is_in_sync = is_behind_change || object.target.is_some() && object.is_applied() && !object.is_drifted();
             is_in_sync && !object.is_reconcile_disabled()
         });
         // A change that is being stored may want the Pod's revision again.

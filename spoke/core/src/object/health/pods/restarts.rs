@@ -42,6 +42,10 @@ impl Restarts {
         self.was_restarting == Some(true)
     }
 
+    pub(crate) fn was_quiet(&self) -> bool {
+        self.was_restarting == Some(false)
+    }
+
     pub(crate) fn start_scan(&self) -> RestartScan {
         let earlier = if self.was_restarting() { None } else { self.earlier.clone() };
         RestartScan { earlier, counts: Counts::new(), has_recent_exit: false }

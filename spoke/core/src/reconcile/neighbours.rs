@@ -1,0 +1,171 @@
+//! Extends the watch of a soaking release to the other bundles that it can break.
+//!
+//! | the other bundle | what the spoke reads there | who answers for a fault |
+//! |---|---|---|
+//! | depends on the release's bundle, or the rollout has `watch: all` | Pods, and what is behind its resources | the hub decides, from that bundle's verdict |
+//! | has objects in a namespace whose admission the release changes | what is behind its resources | the release, for a refused Job |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::{Digest, Identity, ObjectProblem};
+
+use super::bundle_state::{Bundle, Bundles};
+use super::dependencies;
+use super::object_state::ObjectState;
+use super::queue::WorkQueue;
+use crate::ledger_store::LedgerStore;
+use crate::status::report;
+
+/// The namespaces in which a release changes whether the API server admits Jobs and Pods. The empty name means all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct AdmissionScope(BTreeSet<String>);
+
+impl AdmissionScope {
+    pub(super) fn add_changes(&mut self, objects: &BTreeMap<Identity, ObjectState>) {
+        for (identity, object) in objects {
+            let is_changed = object.target.is_some() && (object.baseline.is_changed || !object.is_applied());
+            let namespace = match (identity.kind.group.as_str(), identity.kind.kind.as_str()) {
+                ("", "ServiceAccount") | ("scheduling.k8s.io", "PriorityClass") | ("node.k8s.io", "RuntimeClass")
+                    if object.awaits_pruning() =>
+                {
+                    &identity.namespace
+                }
+                ("", "ResourceQuota" | "LimitRange") | ("admissionregistration.k8s.io", _) if is_changed => {
+                    &identity.namespace
+                }
+                ("", "Namespace") if is_changed => &identity.name,
+                _ => continue,
+            };
+            self.0.insert(namespace.clone());
+        }
+    }
+
+    pub(super) fn covers(&self, namespace: &str) -> bool {
+        self.0.contains("") || self.0.contains(namespace)
+    }
+}
+
+/// What a bundle's release watches beyond that bundle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Reach {
+    release: Digest,
+    watches_all: bool,
+    admission: AdmissionScope,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Watch {
+    Resources,
+    PodsAndResources,
+}
+
+/// One bundle's part in these watches.
+#[derive(Debug, Default)]
+pub(super) struct Neighbours {
+    reach: Option<Reach>,
+    /// A Job of another bundle that the API server has refused since this bundle's release.
+    pub(super) blocked: Option<ObjectProblem>,
+    /// The bundles whose releases watch this one.
+    watchers: BTreeMap<String, Watch>,
+    /// What those releases change, and when one of them last had objects to apply or prune.
+    pub(super) admission: AdmissionScope,
+    pub(super) written_at: Option<u64>,
+}
+
+impl Neighbours {
+    pub(super) fn watchers(&self) -> impl Iterator<Item = &String> {
+        self.watchers.keys()
+    }
+
+    pub(super) fn watch_pods(&self) -> bool {
+        self.watchers.values().any(|watch| *watch == Watch::PodsAndResources)
+    }
+}
+
+/// Drops the bundle's watchers whose soak has ended, and takes over the state of the others.
+pub(super) fn follow_watchers(bundles: &mut Bundles, name: &str) {
+    let Some(bundle) = bundles.get_mut(name) else { return };
+    let mut watchers = std::mem::take(&mut bundle.release.neighbours.watchers);
+    let mut admission = AdmissionScope::default();
+    let mut written_at = None;
+    watchers.retain(|other, _| {
+        let Some(release) = bundles.get(other).map(|other| &other.release) else { return false };
+        let Some(reach) = &release.neighbours.reach else { return false };
+        if !reach.admission.0.is_empty() {
+            admission.0.extend(reach.admission.0.iter().cloned());
+            written_at = written_at.max(release.written_at);
+        }
+        true
+    });
+    if let Some(neighbours) = bundles.get_mut(name).map(|bundle| &mut bundle.release.neighbours) {
+        neighbours.watchers = watchers;
+        neighbours.admission = admission;
+        neighbours.written_at = written_at;
+    }
+}
+
+/// Starts the watches of the bundle's release, and collects what they have found for it.
+pub(super) fn watch_others(
+    bundles: &mut Bundles,
+    queue: &mut WorkQueue,
+    store: &LedgerStore,
+    name: &str,
+    watches_all: bool,
+) {
+    let blocked = find_blocked(bundles, name);
+    let Some(release) = bundles.get_mut(name).map(|bundle| &mut bundle.release) else { return };
+    // A refusal is followed until it ends.
+    let reach = (release.is_soaking || blocked.is_some()).then(|| Reach {
+        release: release.state.id,
+        watches_all,
+        admission: release.admission.clone(),
+    });
+    release.neighbours.blocked = blocked;
+    if release.neighbours.reach == reach {
+        return;
+    }
+    let before = std::mem::replace(&mut release.neighbours.reach, reach.clone());
+    let Some(reach) = reach else { return };
+    let is_new_release = before.is_none_or(|before| before.release != reach.release);
+    for (other, bundle) in bundles.iter_mut().filter(|(other, _)| *other != name) {
+        let watch = if reach.watches_all || dependencies::transitive(store, other).contains(name) {
+            Watch::PodsAndResources
+        } else if shares_namespace(bundle, &reach.admission) {
+            Watch::Resources
+        } else {
+            continue;
+        };
+        if watch == Watch::PodsAndResources && is_new_release && !bundle.release.is_soaking {
+            count_restarts_from_now(bundle);
+        }
+        bundle.release.neighbours.watchers.insert(name.to_owned(), watch);
+        queue.push(other);
+    }
+}
+
+fn shares_namespace(bundle: &Bundle, admission: &AdmissionScope) -> bool {
+    !admission.0.is_empty() && bundle.objects.keys().any(|identity| admission.covers(&identity.namespace))
+}
+
+fn count_restarts_from_now(bundle: &mut Bundle) {
+    let follows_proven = !bundle.release.neighbours.watch_pods();
+    for object in bundle.objects.values_mut() {
+        object.reset_restarts(follows_proven);
+        if let Some(monitor) = &mut object.readiness.pods {
+            monitor.is_stale = true;
+        }
+    }
+}
+
+fn find_blocked(bundles: &Bundles, name: &str) -> Option<ObjectProblem> {
+    let admission = &bundles.get(name)?.release.neighbours.reach.as_ref()?.admission;
+    if admission.0.is_empty() {
+        return None;
+    }
+    let watched = bundles.values().filter(|other| other.release.neighbours.watchers.contains_key(name));
+    let mut objects = watched.flat_map(Bundle::targets).filter(|(identity, _)| admission.covers(&identity.namespace));
+    objects.find_map(|(identity, object)| {
+        let (reason, message) = object.judged().job_check()?.events.refusal_without_change()?;
+        Some(report::problem(identity, false, message).with_reason(reason))
+    })
+}

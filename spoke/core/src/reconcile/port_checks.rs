@@ -1,0 +1,256 @@
+//! Connects to the ports of a Service before and after a release that changes them, or the ports of its Pods.
+//!
+//! | before | after | result |
+//! |---|---|---|
+//! | accepted | accepted | the port works |
+//! | accepted | refused, twice in a row | the release fails |
+//! | accepted | refused, and a NetworkPolicy may select the Pods | no evidence, because some plugins refuse what they deny |
+//! | accepted | no reply | no evidence |
+//! | anything else | not tried | no evidence |
+//!
+//! The connections go to the Service's endpoints, so a proxy that has yet to follow a change decides nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use proto_model::{GroupKind, Identity, ObjectProblem, ProblemReason};
+
+use super::bundle::endpoints::list_endpoints;
+use super::bundle_state::{Bundle, Bundles};
+use super::object_state::ObjectState;
+use super::release::EndpointCheck;
+use super::request::into_failure;
+use super::{exposure, foreign_services};
+use crate::ledger::release::OpenPorts;
+use crate::limits;
+use crate::object::service::{self, Endpoint, Service};
+use crate::port::{Kind, Op, Outcome, Reason, Reply};
+use crate::status::report;
+
+#[derive(Debug, Default)]
+pub(super) struct PortChecks(BTreeMap<Identity, Check>);
+
+#[derive(Debug)]
+struct Check {
+    reads: EndpointCheck,
+    /// The last endpoints, if all their ports accepted. They are not tried again.
+    working: Vec<Endpoint>,
+    refused: Option<SocketAddr>,
+    /// Its new Pods count as ready before they listen.
+    may_be_starting: bool,
+    /// The endpoints may still be those from before the release.
+    awaits_update: bool,
+}
+
+/// The request of a check that is in flight.
+#[derive(Debug)]
+pub(super) enum PortStep {
+    ListEndpoints,
+    Connect(Vec<Endpoint>),
+    /// This endpoint has refused.
+    ListPolicies(SocketAddr),
+}
+
+impl PortChecks {
+    pub(super) fn is_unchecked(&self) -> bool {
+        self.0.values().any(|check| !check.reads.has_result)
+    }
+
+    pub(super) fn is_refused(&self, service: &Identity) -> bool {
+        self.0.get(service).is_some_and(|check| check.refused.is_some())
+    }
+
+    /// Whether each port of the Service has accepted a connection at this number.
+    pub(super) fn has_proved(&self, service: &Identity, numbers: impl IntoIterator<Item = u16>) -> bool {
+        let Some(check) = self.0.get(service).filter(|check| !check.working.is_empty()) else { return false };
+        numbers.into_iter().all(|number| check.working.iter().any(|endpoint| endpoint.address.port() == number))
+    }
+
+    pub(super) fn problems(&self) -> impl Iterator<Item = ObjectProblem> {
+        self.0.iter().filter_map(|(identity, check)| {
+            let message = format!(
+                "answered before the release, and its Pods now refuse connections to port {}; set its targetPort to the \
+                 port on which they listen",
+                check.refused?.port()
+            );
+            let problem = report::problem(identity, false, &message).with_reason(ProblemReason::NoEndpoints);
+            Some(ObjectProblem { is_crashing_update: !check.may_be_starting, ..problem })
+        })
+    }
+
+    pub(super) fn start(&mut self, service: &Identity) -> (PortStep, Op) {
+        if let Some(check) = self.0.get_mut(service) {
+            check.reads.due_at = None;
+        }
+        (PortStep::ListEndpoints, list_endpoints(service.namespace.clone(), service.name.clone()))
+    }
+}
+
+/// Starts and ends the checks, and returns the Services to try now.
+pub(super) fn due(bundles: &mut Bundles, name: &str, now: u64) -> Vec<Identity> {
+    let Some(bundle) = bundles.get(name) else { return Vec::new() };
+    let is_before = bundle.release.state.needs_baseline;
+    let wanted = if is_before { at_risk(bundles, bundle) } else { to_check(bundles, bundle) };
+    let may_start = is_before || !foreign_services::may_have_old_pods(bundle);
+    let Some(bundle) = bundles.get_mut(name) else { return Vec::new() };
+    let checks = &mut bundle.release.ports.0;
+    checks.retain(|identity, _| wanted.contains(identity));
+    let mut due = Vec::new();
+    for identity in wanted {
+        let reads = EndpointCheck::new(&bundle.release.state, now);
+        let first = Check { reads, working: Vec::new(), refused: None, may_be_starting: false, awaits_update: false };
+        let check = checks.entry(identity.clone()).or_insert(first);
+        if std::mem::replace(&mut check.awaits_update, !may_start) {
+            check.reads.due_at = check.reads.due_at.and(Some(now + limits::ENDPOINTS_SETTLE_MILLIS));
+        }
+        match check.reads.due_at {
+            Some(_) if check.awaits_update => {}
+            Some(at) if at <= now => due.push(identity),
+            Some(at) => bundle.timer.wake_at(at),
+            None => {}
+        }
+    }
+    due
+}
+
+fn gets_new_ports(object: &ObjectState) -> bool {
+    let both = object.target.as_ref().zip(object.live());
+    !object.is_applied() && both.is_some_and(|(target, live)| target.ports != live.ports)
+}
+
+/// The Services, in any bundle, whose ports or Pods' ports the release is about to change.
+fn at_risk(bundles: &Bundles, bundle: &Bundle) -> BTreeSet<Identity> {
+    let mut found = BTreeSet::new();
+    for (identity, object) in bundle.targets().filter(|(_, object)| gets_new_ports(object)) {
+        if exposure::service_of(object).is_some() {
+            found.insert(identity.clone());
+        } else if let Some(workload) = object.judged().lasting_workload() {
+            let services = bundles.values().flat_map(|owner| exposure::services(owner, &identity.namespace));
+            let selecting = services.filter(|(_, service)| service.selects(&workload.template.labels));
+            found.extend(selecting.map(|(identity, _)| identity.clone()));
+        }
+    }
+    found
+}
+
+fn to_check(bundles: &Bundles, bundle: &Bundle) -> BTreeSet<Identity> {
+    let services = bundle.release.state.open_ports.iter().map(|before| &before.service);
+    let open = services.filter(|service| bundle.is_judging() || bundle.release.ports.is_refused(service));
+    open.filter(|service| foreign_services::declared(bundles, service).is_some()).cloned().collect()
+}
+
+/// Returns the check's next request, if it has one.
+pub(super) fn on_response(
+    bundles: &mut Bundles,
+    name: &str,
+    identity: &Identity,
+    step: PortStep,
+    outcome: Outcome,
+    now: u64,
+) -> Option<(PortStep, Op)> {
+    let service = foreign_services::declared(bundles, identity).map(|(_, service)| service.clone())?;
+    let bundle = bundles.get_mut(name)?;
+    let may_be_starting = may_be_starting(bundle, identity, &service);
+    let release = &mut bundle.release;
+    let check = release.ports.0.get_mut(identity).filter(|check| check.reads.due_at.is_none())?;
+    let refused = match (step, outcome) {
+        (PortStep::ListEndpoints, Outcome::Listed(slices)) => {
+            let endpoints = service::tcp_endpoints(&slices);
+            if !endpoints.is_empty() && endpoints != check.working {
+                let op = Op::Connect(endpoints.iter().map(|endpoint| endpoint.address).collect());
+                return Some((PortStep::Connect(endpoints), op));
+            }
+            None
+        }
+        (PortStep::Connect(endpoints), Outcome::Connected(replies)) => {
+            let ports = Replies { endpoints: &endpoints, replies: &replies };
+            if release.state.needs_baseline {
+                record(&mut release.state.open_ports, identity, ports.with(Reply::Accepted));
+            } else if let Some(address) = ports.newly_refused(&release.state.open_ports, identity) {
+                check.working.clear();
+                return Some((PortStep::ListPolicies(address), list_policies(&identity.namespace)));
+            } else {
+                check.working = if ports.all_accept() { endpoints } else { Vec::new() };
+            }
+            None
+        }
+        (PortStep::ListPolicies(address), Outcome::Listed(policies)) => {
+            (!policies.iter().any(|policy| service.may_be_isolated_by(policy))).then_some(address)
+        }
+        (_, other) => {
+            let reason = into_failure(other).reason;
+            if !reason.is_final() && reason != Reason::NoSuchKind {
+                check.reads.due_at = Some(now + limits::POD_READ_MILLIS);
+                return None;
+            }
+            None
+        }
+    };
+    check.may_be_starting = may_be_starting;
+    check.conclude(refused, now);
+    None
+}
+
+impl Check {
+    fn conclude(&mut self, refused: Option<SocketAddr>, now: u64) {
+        if refused.is_some() && !self.reads.is_suspect {
+            self.reads.due_at = Some(now + limits::ENDPOINTS_SETTLE_MILLIS);
+        } else {
+            self.reads.due_at = Some(now + limits::ENDPOINTS_READ_MILLIS);
+            self.reads.has_result = true;
+            self.refused = refused;
+        }
+        self.reads.is_suspect = refused.is_some();
+    }
+}
+
+fn may_be_starting(bundle: &Bundle, identity: &Identity, service: &Service) -> bool {
+    let mut objects = bundle.targets().filter(|(other, _)| other.namespace == identity.namespace);
+    objects.any(|(_, object)| {
+        let selected = object.workload().filter(|workload| service.selects(&workload.template.labels));
+        selected.is_some_and(|workload| !workload.has_readiness_probe) && object.judged().has_new_template()
+    })
+}
+
+fn record(open_ports: &mut Vec<OpenPorts>, service: &Identity, names: BTreeSet<&str>) {
+    let names = names.into_iter().map(str::to_owned);
+    if let Some(known) = open_ports.iter_mut().find(|known| known.service == *service) {
+        known.names.extend(names);
+    } else if names.len() > 0 {
+        open_ports.push(OpenPorts { service: service.clone(), names: names.collect() });
+    }
+}
+
+fn list_policies(namespace: &str) -> Op {
+    let kind = Kind { kind: GroupKind::of("networking.k8s.io/v1", "NetworkPolicy"), version: "v1".into() };
+    Op::List { kind, namespace: namespace.to_owned(), name: String::new(), labels: BTreeMap::new() }
+}
+
+struct Replies<'a> {
+    endpoints: &'a [Endpoint],
+    replies: &'a [Reply],
+}
+
+impl Replies<'_> {
+    /// The names of the ports at which any endpoint gave this reply.
+    fn with(&self, wanted: Reply) -> BTreeSet<&str> {
+        let matching = self.endpoints.iter().zip(self.replies).filter(|(_, reply)| **reply == wanted);
+        matching.map(|(endpoint, _)| endpoint.port_name.as_str()).collect()
+    }
+
+    fn all_accept(&self) -> bool {
+        let accepted = self.with(Reply::Accepted);
+        self.endpoints.iter().all(|endpoint| accepted.contains(endpoint.port_name.as_str()))
+    }
+
+    /// A port is known by its name. If none of the open ones has kept its name, one of the others must accept.
+    fn newly_refused(&self, before: &[OpenPorts], service: &Identity) -> Option<SocketAddr> {
+        let were_open = &before.iter().find(|before| before.service == *service)?.names;
+        let accepted = self.with(Reply::Accepted);
+        let refused = &self.with(Reply::Refused) - &accepted;
+        let are_renamed = self.endpoints.iter().all(|endpoint| !were_open.contains(&endpoint.port_name));
+        let counts = |name: &String| were_open.contains(name) || are_renamed && accepted.is_empty();
+        let mut closed = self.endpoints.iter().filter(|endpoint| refused.contains(endpoint.port_name.as_str()));
+        closed.find(|endpoint| counts(&endpoint.port_name)).map(|endpoint| endpoint.address)
+    }
+}
