@@ -190,3 +190,74 @@ kind: StrimziPodSet
 metadata: {name: main-broker, namespace: kafka, generation: 1}
 spec: {pods: [{}, {}, {}]}
 status: {observedGeneration: 1, pods: 3, readyPods: 2, currentPods: 3}
+---
+# Healthy: changed and fenced database cluster
+apiVersion: postgresql.cnpg.io/v1
+kind: Cluster
+metadata: {name: x, namespace: shop, generation: 2, annotations: {cnpg.io/fencedInstances: '["*"]'}}
+spec: {instances: 3}
+status:
+  phase: Cluster in healthy state
+  instances: 3
+  instanceNames: [x-1, x-2, x-3]
+  conditions:
+  - {type: Ready, status: "True", reason: ClusterIsReady, observedGeneration: 1}
+---
+# Healthy: one fenced instance
+apiVersion: postgresql.cnpg.io/v1
+kind: Cluster
+metadata: {name: x, namespace: shop, generation: 2, annotations: {cnpg.io/fencedInstances: '["x-2"]'}}
+spec: {instances: 3}
+status:
+  phase: Cluster in healthy state
+  instances: 3
+  instanceNames: [x-1, x-2, x-3]
+  readyInstances: 2
+  conditions:
+  - {type: Ready, status: "True", reason: ClusterIsReady, observedGeneration: 1}
+---
+# Progressing: one fenced instance, and another that is not ready
+apiVersion: postgresql.cnpg.io/v1
+kind: Cluster
+metadata: {name: x, namespace: shop, generation: 2, annotations: {cnpg.io/fencedInstances: '["x-2"]'}}
+spec: {instances: 3}
+status:
+  phase: Cluster in healthy state
+  instances: 3
+  instanceNames: [x-1, x-2, x-3]
+  readyInstances: 1
+  conditions:
+  - {type: Ready, status: "True", reason: ClusterIsReady, observedGeneration: 1}
+---
+# Progressing: a fence around no instance
+apiVersion: postgresql.cnpg.io/v1
+kind: Cluster
+metadata: {name: x, namespace: shop, generation: 2, annotations: {cnpg.io/fencedInstances: '["x-9"]'}}
+spec: {instances: 3}
+status:
+  phase: Cluster in healthy state
+  instances: 3
+  instanceNames: [x-1, x-2, x-3]
+  readyInstances: 3
+  conditions:
+  - {type: Ready, status: "True", reason: ClusterIsReady, observedGeneration: 1}
+---
+# Progressing: fenced by its operator
+apiVersion: postgresql.cnpg.io/v1
+kind: Cluster
+metadata: {name: x, namespace: shop, generation: 2, annotations: {cnpg.io/fencedInstances: '["x-2"]'}}
+spec: {instances: 3}
+status:
+  phase: Cluster in healthy state
+  instances: 3
+  instanceNames: [x-1, x-2, x-3]
+  readyInstances: 2
+  divergedInstances: {x-2: {}}
+  conditions:
+  - {type: Ready, status: "True", reason: ClusterIsReady, observedGeneration: 1}
+---
+# Degraded: fenced and invalid database cluster
+apiVersion: postgresql.cnpg.io/v1
+kind: Cluster
+metadata: {name: x, namespace: shop, generation: 2, annotations: {cnpg.io/fencedInstances: '["*"]'}}
+status: {phase: Invalid cluster definition}

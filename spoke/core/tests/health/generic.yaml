@@ -495,3 +495,145 @@ apiVersion: example.com/v1
 kind: Widget
 metadata: {name: x, namespace: shop, labels: {audit.example.org/status: failed}}
 status: {phase: Running}
+---
+# Healthy: a log that ends well
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status:
+  conditions:
+  - {type: Ready, status: "False", lastTransitionTime: "2026-01-01T10:00:00Z"}
+  - {type: Ready, status: "True", lastTransitionTime: "2026-01-01T11:00:00Z"}
+---
+# Progressing: a log that ends badly
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status:
+  conditions:
+  - {type: Ready, status: "True"}
+  - {type: Ready, status: "False"}
+---
+# Progressing: a condition that blocks it
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status:
+  conditions:
+  - {type: Synced, status: "True"}
+  - {type: Unavailable, status: "True"}
+---
+# Progressing: a step with trouble
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status:
+  conditions:
+  - {type: Accepted, status: "True"}
+  - {type: ResolvedRefs, status: "False", reason: BackendNotFound}
+---
+# Healthy: an optional step
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status:
+  conditions:
+  - {type: Accepted, status: "True"}
+  - {type: BackupConfigured, status: "False", reason: NoTarget}
+---
+# Progressing: only a condition named for trouble
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status:
+  conditions:
+  - {type: Orphan, status: "True"}
+---
+# Healthy: such a condition beside a success
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status:
+  conditions:
+  - {type: FolderSynchronized, status: "True"}
+  - {type: FolderUIDMismatch, status: "True"}
+---
+# Healthy: only an unknown condition
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status:
+  conditions:
+  - {type: Scheduled, status: "Unknown"}
+---
+# Progressing: an unknown phase
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Unknown}
+---
+# Healthy: an unknown component
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Running, backupStatus: Unknown}
+---
+# Healthy: pending members
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Running, stepStatus: [{state: Pending}]}
+---
+# Progressing: all members at work
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {shardStatus: [{state: Failed}, {state: Restarting}]}
+---
+# Degraded: a state that starts with an error
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {syncStatus: error creating object}
+---
+# Progressing: only a state of trouble
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {connectionState: Disconnected}
+---
+# Progressing: only a message of trouble
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {message: the Secret db was not found}
+---
+# Healthy: a message without trouble
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {message: finished without errors}
+---
+# Progressing: only a false flag
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {valid: false}
+---
+# Progressing: unavailable replicas
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {replicas: 2, unavailableReplicas: 2}
+---
+# Progressing: only a component's reason
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {node: {name: x-0, reason: ContainersNotReady}}
+---
+# Progressing: a name that is taken
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {currentState: Another widget already exists here}

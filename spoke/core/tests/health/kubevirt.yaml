@@ -159,3 +159,70 @@ apiVersion: cdi.kubevirt.io/v1beta1
 kind: DataVolume
 metadata: {name: disk, namespace: shop}
 status: {phase: Failed, conditions: [{type: Ready, status: "False"}]}
+---
+# Healthy: has run once
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {runStrategy: Once}
+status:
+  printableStatus: Stopped
+  runStrategy: Once
+  created: true
+  conditions:
+  - {type: Ready, status: "False", reason: PodTerminating}
+---
+# Progressing: has yet to run once
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {runStrategy: Once}
+status:
+  printableStatus: Stopped
+  conditions:
+  - {type: Ready, status: "False", reason: VMINotExists}
+---
+# Healthy: shut down by its guest
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {runStrategy: RerunOnFailure}
+status:
+  printableStatus: Stopped
+  runStrategy: RerunOnFailure
+  conditions:
+  - {type: Ready, status: "False", reason: VMINotExists}
+---
+# Progressing: has yet to start
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {runStrategy: RerunOnFailure}
+status:
+  printableStatus: Stopped
+  conditions:
+  - {type: Ready, status: "False", reason: VMINotExists}
+---
+# Progressing: has ended just now
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {runStrategy: RerunOnFailure}
+status:
+  printableStatus: Stopped
+  runStrategy: RerunOnFailure
+  created: true
+  conditions:
+  - {type: Ready, status: "False", reason: PodTerminating}
+---
+# Progressing: failed, and starts again
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {runStrategy: RerunOnFailure}
+status:
+  printableStatus: Stopped
+  runStrategy: RerunOnFailure
+  stateChangeRequests: [{action: Start}]
+  conditions:
+  - {type: Ready, status: "False", reason: VMINotExists}

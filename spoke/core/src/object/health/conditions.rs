@@ -70,8 +70,9 @@ impl<'a> Conditions<'a> {
         self.all.iter()
     }
 
+    /// The newest, because some controllers append conditions as a log.
     pub(super) fn get(&self, name: &str) -> Option<&Condition<'a>> {
-        self.all.iter().find(|condition| condition.name == name)
+        self.all.iter().filter(|condition| condition.name == name).max_by_key(|condition| condition.changed_at)
     }
 
     pub(super) fn when_true(&self, name: &str) -> Option<&Condition<'a>> {

@@ -4,6 +4,7 @@
 //! If none of it reports success either, weaker signs of [`trouble`] count too, and without those it is marked as not understood.
 
 mod counts;
+mod intent;
 mod parts;
 mod success;
 mod trouble;
@@ -15,6 +16,7 @@ use serde_json::Value as Json;
 
 use super::conditions::{Condition, Conditions};
 use super::{Assessment, library, text, worst};
+pub(super) use intent::is_switched_off;
 use parts::ConditionLists;
 use vocabulary::Phrase;
 
@@ -22,8 +24,9 @@ use vocabulary::Phrase;
 const SUMMARY_CONDITIONS: [&str; 6] = ["Ready", "Available", "Healthy", "Succeeded", "Established", "Complete"];
 /// Conditions about the current spec. An object can stay Ready on its previous spec while one is False.
 const SPEC_CONDITIONS: [&str; 5] = ["Synced", "Valid", "Accepted", "Admitted", "Reconciled"];
-const OFF_SWITCHES: [&str; 7] = ["suspend", "suspended", "pause", "paused", "stop", "stopped", "shutdown"];
 const STATE_FIELDS: [&str; 4] = ["phase", "state", "status", "health"];
+/// An unused component can keep one of these states forever, and so can a measurement that could not be taken.
+const IDLE_STATES: [&str; 3] = ["pending", "unknown", "unavailable"];
 const MESSAGE_FIELDS: [&str; 5] = ["/message", "/errorMessage", "/error", "/reason", "/description"];
 
 pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
@@ -40,11 +43,16 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
         return Assessment { lacks_status: true, ..Assessment::healthy() };
     }
     let status = &object["status"];
-    let summary = SUMMARY_CONDITIONS.into_iter().find(|name| conditions.get(name).is_some());
+    let summary = SUMMARY_CONDITIONS.into_iter().find_map(|name| conditions.get(name));
     let relevant = conditions.iter().filter(|condition| is_relevant(condition, conditions));
     let mut findings = Vec::new();
     findings.extend(conditions.when_true("Reconciling").map(|condition| Assessment::progressing(condition.describe())));
-    findings.extend(summary.map(|name| conditions.must_be_true(name)).filter(|found| !found.message.is_empty()));
+    if let Some(summary) = summary
+        && (summary.status != "True" || !summary.is_current)
+        && !intent::explains(&object["spec"], summary)
+    {
+        findings.push(conditions.must_be_true(summary.name));
+    }
     findings.extend(relevant.filter_map(object_condition));
     findings.extend(STATE_FIELDS.into_iter().filter_map(|name| state_field(status, name)));
     findings.extend(flags(status));
@@ -52,8 +60,12 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     // A component may be optional. With a summary, the controller has already decided whether it matters.
     if summary.is_none() {
         let lists = ConditionLists::of(object);
-        findings
-            .extend(lists.findings(|condition| object_condition(condition).or_else(|| component_condition(condition))));
+        let mut steps = lists.findings(component_condition);
+        if intent::is_standby(&object["spec"]) {
+            steps.retain(|found| found.health == Health::Degraded);
+        }
+        findings.extend(lists.findings(object_condition));
+        findings.extend(steps);
         findings.extend(component_field(status));
         let per_controller = status["statuses"].as_object().into_iter().flatten();
         findings.extend(per_controller.filter_map(|(_, status)| state_field(status, "state")));
@@ -63,15 +75,6 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
         }
     }
     worst(findings.into_iter()).unwrap_or_else(Assessment::healthy)
-}
-
-/// Whether its spec or an annotation such as `serving.kserve.io/stop` asks for it to rest. It is then often not Ready, and its
-/// controller may not even observe the change.
-pub(super) fn is_switched_off(object: &Json) -> bool {
-    let mut annotations = object["metadata"]["annotations"].as_object().into_iter().flatten();
-    let is_switch = |name: &str| name.split_once('/').is_some_and(|(_, name)| OFF_SWITCHES.contains(&name));
-    OFF_SWITCHES.into_iter().any(|name| object["spec"][name] == true)
-        || annotations.any(|(name, value)| value == "true" && is_switch(name))
 }
 
 fn is_relevant(condition: &Condition<'_>, all: &Conditions<'_>) -> bool {
@@ -91,17 +94,14 @@ fn is_relevant(condition: &Condition<'_>, all: &Conditions<'_>) -> bool {
 
 /// A condition that counts even if the object is Ready.
 fn object_condition(condition: &Condition<'_>) -> Option<Assessment> {
+    let name = Phrase::new(condition.name);
+    let reason = Phrase::new(condition.reason);
+    let is_result = matches!(condition.name, "Complete" | "Completed" | "Finished");
     let is_failure = match condition.status {
-        "True" if Phrase::new(condition.name).is_failure() => true,
-        "True"
-            if matches!(condition.name, "Complete" | "Completed" | "Finished")
-                && Phrase::new(condition.reason).is_failure() =>
-        {
-            true
-        }
-        "False" if condition.name == "Installed" => Phrase::new(condition.reason).is_failure(),
-        "True" if Phrase::new(condition.name).is_upgrade() => false,
-        "False" if SPEC_CONDITIONS.contains(&condition.name) => !Phrase::new(condition.reason).is_in_progress(),
+        "True" if name.is_failure() || is_result && reason.is_failure() => true,
+        "True" if name.is_upgrade() || name.is_blocker() => false,
+        "False" if condition.name == "Installed" => reason.is_failure(),
+        "False" if SPEC_CONDITIONS.contains(&condition.name) => !reason.is_in_progress(),
         "False" if condition.reason == "ProgressDeadlineExceeded" => true,
         _ => return None,
     };
@@ -118,8 +118,9 @@ fn component_condition(condition: &Condition<'_>) -> Option<Assessment> {
     if condition.status != "False" || name.is_failure() {
         return None;
     }
-    let is_failure = Phrase::new(condition.reason).is_failure();
-    (is_failure || name.is_goal()).then(|| finding(is_failure, condition.describe()))
+    let reason = Phrase::new(condition.reason);
+    let is_unmet = name.is_goal() || name.is_expected() && reason.is_trouble();
+    (reason.is_failure() || is_unmet).then(|| finding(reason.is_failure(), condition.describe()))
 }
 
 /// Reads `name: Failed`, or one level down as in `health: {status: Failed}`.
@@ -127,9 +128,9 @@ fn state_field(status: &Json, name: &str) -> Option<Assessment> {
     let field = status.get(name)?;
     if let Some(members) = field.as_array() {
         // One failure among several may be a past attempt or a spare.
-        let failure = |member| STATE_FIELDS.into_iter().find_map(|inner| state_field(member, inner));
-        let all: Option<Vec<Assessment>> = members.iter().map(failure).collect();
-        return all?.pop().filter(|found| found.health == Health::Degraded);
+        let problem = |member| STATE_FIELDS.into_iter().find_map(|inner| state_field(member, inner));
+        let all: Option<Vec<Assessment>> = members.iter().map(problem).collect();
+        return all?.pop();
     }
     let (parent, value) = match field.as_str() {
         Some(value) => (status, value),
@@ -143,13 +144,13 @@ fn state_field(status: &Json, name: &str) -> Option<Assessment> {
 /// Fields such as `clusterStatus` or `applicationState`.
 fn component_field(status: &Json) -> Option<Assessment> {
     let names = status.as_object()?.keys().filter(|name| Phrase::new(name).names_current_state());
-    // An unused component can stay Pending forever.
-    let is_pending = |name: &str| {
-        let field = &status[name];
-        let mut values = std::iter::once(field).chain(STATE_FIELDS.map(|inner| &field[inner])).filter_map(Json::as_str);
-        values.next().is_some_and(|value| value.eq_ignore_ascii_case("pending"))
-    };
-    worst(names.filter(|name| !is_pending(name)).filter_map(|name| state_field(status, name)))
+    worst(names.filter(|name| !is_idle(&status[name])).filter_map(|name| state_field(status, name)))
+}
+
+fn is_idle(field: &Json) -> bool {
+    let field = field.as_array().and_then(|members| members.last()).unwrap_or(field);
+    let mut values = std::iter::once(field).chain(STATE_FIELDS.map(|inner| &field[inner])).filter_map(Json::as_str);
+    values.next().is_some_and(|value| IDLE_STATES.iter().any(|idle| value.eq_ignore_ascii_case(idle)))
 }
 
 /// Some controllers publish a failure only in a label of their own domain, such as `shoot.gardener.cloud/status: unhealthy`.

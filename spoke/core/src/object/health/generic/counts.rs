@@ -28,6 +28,10 @@ pub(super) fn read(object: &Json) -> Option<(i64, i64)> {
 }
 
 pub(super) fn shortfall(object: &Json) -> Option<Assessment> {
-    let (ready, wanted) = read(object)?;
+    let Some((ready, wanted)) = read(object) else {
+        // A count of zero ready replicas is often left out.
+        let unavailable = number(object, "/status/unavailableReplicas").filter(|count| *count > 0)?;
+        return Some(Assessment::progressing(format!("unavailableReplicas is {unavailable}")));
+    };
     (ready < wanted).then(|| Assessment::progressing(format!("{ready} of {wanted} ready")))
 }

@@ -51,7 +51,7 @@ mod tests {
             (json!({"phase": "Failed"}), true),
             (json!({"replicas": 2, "readyReplicas": 2}), true),
             (condition("Ready"), true),
-            (condition("Orphan"), false),
+            (condition("Shared"), false),
             (json!({"phase": "NotRunning"}), false),
             (json!({"state": 2}), false),
         ] {

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use super::super::conditions::Condition;
 use super::super::{Assessment, text, worst};
 use super::parts::{self, ConditionLists};
-use super::vocabulary::{Phrase, tells_of_success};
+use super::vocabulary::{Phrase, tells_of_success, tells_of_trouble};
 use super::{STATE_FIELDS, state_field, success};
 
 const ERROR_FIELDS: [&str; 5] = ["/error", "/errorMessage", "/errMsg", "/errorDescription", "/error/message"];
@@ -19,15 +19,21 @@ const SENTENCE_WORDS_MIN: usize = 3;
 pub(super) fn assess(status: &Json, conditions: &ConditionLists<'_>) -> Assessment {
     let components = parts::components(status).filter_map(|(name, part)| Some(parts::within(name, &sign(part)?)));
     let signs = sign(status).into_iter().chain(components).chain(conditions.findings(unmet_condition));
+    let signs = signs.chain(doubt(status).map(|doubt| Assessment::progressing(truncate_message(&doubt))));
     worst(signs).unwrap_or_else(|| {
         let is_understood = parts::components(status).any(|(_, part)| success::in_fields(part));
         Assessment { is_understood, ..Assessment::healthy() }
     })
 }
 
-/// Such as `Bound` or `ApiServerAvailable`.
+/// Such as a false `Bound`, or a true `Orphan`.
 fn unmet_condition(condition: &Condition<'_>) -> Option<Assessment> {
-    let is_unmet = condition.status == "False" && Phrase::new(condition.name).is_working();
+    let name = Phrase::new(condition.name);
+    let is_unmet = match condition.status {
+        "True" => name.is_trouble(),
+        "False" => name.is_expected(),
+        _ => false,
+    };
     is_unmet.then(|| Assessment::progressing(condition.describe()))
 }
 
@@ -41,6 +47,19 @@ fn sign(part: &Json) -> Option<Assessment> {
     failed_state
         .or_else(|| error(part).map(|error| Assessment::degraded(truncate_message(&error))))
         .or_else(|| explanation(part).map(|explanation| Assessment::progressing(truncate_message(&explanation))))
+}
+
+/// A state, message or flag of the object itself. Those of an unused component often look the same.
+fn doubt(status: &Json) -> Option<String> {
+    parts::current_fields(status).find_map(|(name, field)| {
+        let key = Phrase::new(name);
+        let is_sign = match field {
+            Json::Bool(is_set) => !is_set && (key.is_goal() || name == "available"),
+            Json::String(text) => (key.names_current_state() || name == "message") && tells_of_trouble(text),
+            _ => false,
+        };
+        is_sign.then(|| format!("{name} is {}", field.as_str().unwrap_or("false")))
+    })
 }
 
 fn error(part: &Json) -> Option<String> {
@@ -66,8 +85,14 @@ fn error(part: &Json) -> Option<String> {
 fn explanation(part: &Json) -> Option<String> {
     let state = STATE_FIELDS.into_iter().find(|name| part[name].is_string() || part[name].is_number());
     let reason = text(part, "/reason").trim();
-    if let Some(name) = state.filter(|_| !reason.is_empty() && !tells_of_success(reason)) {
+    if let Some(name) = state
+        && !reason.is_empty()
+        && !tells_of_success(reason)
+    {
         return Some(format!("{name} is {}: {reason}", part[name]));
+    }
+    if tells_of_trouble(reason) {
+        return Some(format!("reason is {reason}"));
     }
     let states = parts::current_fields(part).filter(|(name, _)| Phrase::new(name).names_current_state());
     let mut texts = states.filter_map(|(name, field)| Some((name, field.as_str()?)));

@@ -2,12 +2,13 @@
 //!
 //! Each function returns the reason that the object is not Healthy, or `None` if it finds none.
 
+use proto_model::Health;
 use proto_model::plural::counted;
 use proto_model::report::truncate_message;
 use serde_json::Value as Json;
 
 use super::super::conditions::Conditions;
-use super::super::{Assessment, count, generation_lag, number, text};
+use super::super::{Assessment, count, generation_lag, generic, number, text};
 
 /// Reports the first count that is below `desired`.
 pub(super) fn first_shortfall(desired: i64, noun: &str, counts: &[(&str, i64)]) -> Option<Assessment> {
@@ -142,6 +143,12 @@ pub(super) fn applied(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
         Some(false) => Some(Assessment::progressing(truncate_message(&format!("applied is false{message}")))),
         None => Some(Assessment::progressing("has not been applied to its database yet")),
     }
+}
+
+/// A RayCluster. KubeRay stores a new `observedGeneration` only together with another change of the status.
+pub(super) fn ray_cluster(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
+    let found = generic::assess(object, conditions);
+    (found.health != Health::Healthy).then_some(found)
 }
 
 /// A StrimziPodSet.

@@ -135,8 +135,11 @@ fn describe_data_kind(kind: &str) -> Option<[&'static str; 3]> {
         "VirtualMachine" => [
             "it is Running or Migrating, Ready is True, and RestartRequired is not",
             "`printableStatus` is CrashLoopBackOff, ErrImagePull, ImagePullBackOff, ErrorPvcNotFound or DataVolumeError",
-            "it is Stopped with `runStrategy` Halted or Manual, or with `running: false`; it is Paused with that `startStrategy`",
+            "it is Stopped with `runStrategy` Halted or Manual, or with `running: false`; it has run and Stopped with Once, for any reason, or with RerunOnFailure; it is Paused with that `startStrategy`",
         ],
+        "RayCluster" => {
+            ["as for [other kinds](#other-kinds), whatever its `observedGeneration`", "the same", "the same"]
+        }
         "Pooler" => ["all instances exist", "", ""],
         "Database" => ["`applied` is true", "`applied` is false", ""],
         "StrimziPodSet" => ["all pods are current and ready", "", ""],
@@ -290,16 +293,21 @@ fn describe_phase(phase: &Phase, values: &[&str]) -> String {
 }
 
 fn describe_signals(signals: &[StatusSignal]) -> Vec<String> {
-    let describe = |rest: &StatusSignal| match rest {
+    let describe = |rest: &StatusSignal| {
+        match rest {
         StatusSignal::Flag(pointer) => format!("`{}`", pointer.trim_start_matches('/').replace('/', ".")),
         StatusSignal::Is(pointer, value) => format!("`{}: {value}`", pointer.trim_start_matches('/').replace('/', ".")),
         StatusSignal::Annotation(name, "") => format!("annotation `{name}`"),
         StatusSignal::Annotation(name, value) => format!("annotation `{name}: {value}`"),
         StatusSignal::Condition(name) => format!("condition {name} is True"),
         StatusSignal::Reason(name, reason) => format!("condition {name} has reason {reason}"),
+        StatusSignal::Fenced => {
+            "`cnpg.io/fencedInstances` names every instance that is not ready, none has diverged, and `phase` is no failure".into()
+        }
         StatusSignal::Positive(pointer) => {
             format!("`{}` is above 0", pointer.trim_start_matches('/').replace('/', "."))
         }
+    }
     };
     signals.iter().map(describe).collect()
 }

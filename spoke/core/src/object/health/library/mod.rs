@@ -7,6 +7,7 @@
 //! The tests check the rules against the sample objects in `tests/health`, and generate the tables in
 //! `docs/reference/health.md`.
 
+mod cloud_native_pg;
 mod custom;
 #[cfg(test)]
 mod markdown;

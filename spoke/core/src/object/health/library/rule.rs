@@ -6,6 +6,7 @@ use serde_json::Value as Json;
 
 use super::super::conditions::{Condition, Conditions};
 use super::super::{Assessment, count, generation_lag, text, worst};
+use super::cloud_native_pg::is_fenced;
 
 /// The health rule of one kind. Its tests run in field order and the first with a result decides, except that among
 /// `phase`, `required`, `custom` and `parts` a Degraded result takes precedence. If no test has a result, the object is
@@ -46,6 +47,8 @@ pub(super) enum StatusSignal {
     Reason(&'static str, &'static str),
     /// A count is above zero.
     Positive(&'static str),
+    /// The instances of a CloudNativePG cluster are fenced.
+    Fenced,
 }
 
 /// A condition that means Degraded when it is True.
@@ -170,6 +173,7 @@ impl StatusSignal {
             Self::Condition(name) => conditions.when_true(name).is_some(),
             Self::Reason(name, reason) => conditions.get(name).is_some_and(|condition| condition.reason == *reason),
             Self::Positive(pointer) => count(object, pointer) > 0,
+            Self::Fenced => is_fenced(object),
         }
     }
 }

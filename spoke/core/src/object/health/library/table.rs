@@ -1,5 +1,6 @@
 //! The table of health rules, grouped by project, and the constructors that its rows use.
 
+mod compute;
 mod data;
 mod delivery;
 mod kubevirt;
@@ -11,6 +12,7 @@ mod upgrade;
 
 use super::KindHealth;
 use super::rule::{FailureCondition, RequiredCondition, Rule, WhenFalse};
+use compute::KUBERAY;
 use data::{CLOUD_NATIVE_PG, STRIMZI};
 use delivery::{ARGO, CERT_MANAGER, FLAGGER, FLUX};
 use kubevirt::KUBEVIRT;
@@ -99,6 +101,7 @@ pub(super) const LIBRARY: &[Family] = &[
     Family { name: "Rook", rows: ROOK },
     Family { name: "Elastic Cloud on Kubernetes", rows: ELASTIC },
     Family { name: "KubeVirt", rows: KUBEVIRT },
+    Family { name: "KubeRay", rows: KUBERAY },
     Family { name: "Flagger", rows: FLAGGER },
     Family { name: "Volume snapshots", rows: SNAPSHOTS },
 ];

@@ -15,6 +15,7 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Option<Asses
         matches!(text(object, "/spec/runStrategy"), "Halted" | "Manual") || object["spec"]["running"] == false;
     match text(object, "/status/printableStatus") {
         "Stopped" | "" if may_be_stopped => None,
+        "Stopped" if has_finished(object) => None,
         "Paused" if text(object, "/spec/template/spec/startStrategy") == "Paused" => None,
         "Running" | "Migrating" => running(object, conditions),
         "" => Some(Assessment::progressing("has no printableStatus yet")),
@@ -22,6 +23,21 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Option<Asses
             Some(Assessment::degraded(format!("printableStatus is {state}")))
         }
         state => Some(Assessment::progressing(format!("printableStatus is {state}"))),
+    }
+}
+
+/// Whether it has run, and its strategy does not start it again.
+fn has_finished(object: &Json) -> bool {
+    let status = &object["status"];
+    // `status.runStrategy` is set when the first instance exists.
+    let has_instance = status["created"] == true;
+    match text(object, "/spec/runStrategy") {
+        strategy if status["runStrategy"] != strategy => false,
+        // The instance is kept, and only its own status tells a crash from a shutdown.
+        "Once" => has_instance,
+        // The instance is deleted. If it has failed, a request to start another is added first.
+        "RerunOnFailure" => !has_instance && status["stateChangeRequests"].get(0).is_none(),
+        _ => false,
     }
 }
 

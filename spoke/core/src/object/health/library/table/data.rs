@@ -1,5 +1,6 @@
 //! Rules for CloudNativePG and Strimzi.
 
+use super::super::cloud_native_pg::FAILED_PHASES;
 use super::super::custom;
 use super::super::rule::{FailureCondition, Phase, Rule, StatusSignal};
 use super::{ANY, Row, must_be_true, with_rule, without_status};
@@ -14,21 +15,12 @@ pub(super) const CLOUD_NATIVE_PG: &[Row] = &[
             paused: &[
                 StatusSignal::Annotation("cnpg.io/reconciliationLoop", "disabled"),
                 StatusSignal::Condition("cnpg.io/hibernation"),
+                StatusSignal::Fenced,
             ],
             phase: Some(Phase {
                 pointer: "/status/phase",
                 healthy: &["Cluster in healthy state"],
-                degraded: &[
-                    "Failing over",
-                    "Waiting for user action",
-                    "Unable to create required cluster objects",
-                    "Cluster cannot proceed to reconciliation due to an unknown plugin being required",
-                    "Cluster cannot proceed to reconciliation due to an error while interacting with plugins",
-                    "Cluster cannot execute instance online upgrade due to missing architecture binary",
-                    "Cluster has incomplete or invalid image catalog",
-                    "Cluster is unrecoverable and needs manual intervention",
-                    "Cluster is in an unrecoverable state, needs manual intervention",
-                ],
+                degraded: FAILED_PHASES,
                 messages: &["/status/phaseReason"],
             }),
             required: &[
