@@ -71,7 +71,7 @@ help:
 	@echo 'make test-node-matrix     good and bad releases on three disturbed nodes, with debug builds; part of test-node'
 	@echo 'make test-node-store      41 releases of a store with PostgreSQL and nginx, with debug builds; part of test-node'
 	@echo 'make test-node-short      the quick node tests, with debug builds instead of the packages'
-	@echo 'make test-operators       releases beside the real Flagger, Cluster API and Prometheus operator, on kine; needs root and Go'
+	@echo 'make test-operators       releases beside Argo Rollouts, Flagger, Cluster API and the Prometheus operator; needs root and Go'
 	@echo 'make test-upgrade         test upgrading a running fleet from each earlier release'
 	@echo 'make test-full            run the longest sweeps, and the system, upgrade, package and arm64 tests; no node tests'
 	@echo 'make lint                 check formatting, clippy, scripts, the example declarations, dependencies and the site'
@@ -243,7 +243,7 @@ test-node-short: build-tests
 	DROVER_DIST= $(NODE_TESTS)
 
 test-operators: build-tests
-	$(TESTKUBE) node check && $(TESTKUBE) build busybox crane helm kubectl kustomize flagger prometheus-operator cluster-api kine >/dev/null
+	$(TESTKUBE) node check && $(TESTKUBE) build busybox crane helm kubectl kustomize argo-rollouts flagger prometheus-operator cluster-api kine >/dev/null
 	DROVER_TEST_OPERATORS=1 $(TESTKUBE) node run $(CARGO_TARGET_DIR)/debug/tests-node $(ONLY)
 
 test-full:

@@ -52,6 +52,7 @@ pub enum Program {
     CniPlugins,
     Iptables,
     Busybox,
+    ArgoRollouts,
     Flagger,
     PrometheusOperator,
     ClusterApi,
@@ -108,8 +109,8 @@ impl Program {
     ];
 
     /// The programs that only `make test-operators` needs.
-    pub(crate) const OPERATORS_ONLY: [Self; 4] =
-        [Self::Flagger, Self::PrometheusOperator, Self::ClusterApi, Self::Kine];
+    pub(crate) const OPERATORS_ONLY: [Self; 5] =
+        [Self::ArgoRollouts, Self::Flagger, Self::PrometheusOperator, Self::ClusterApi, Self::Kine];
 
     /// The programs that no test needs: those for the manual and the packages.
     pub(crate) const PUBLISHING_ONLY: [Self; 4] = [Self::Actionlint, Self::Mdbook, Self::CargoAuditable, Self::Syft];
@@ -163,6 +164,7 @@ impl Program {
             Self::CniPlugins => "host-local",
             Self::Iptables => "xtables-nft-multi",
             Self::Busybox => "busybox",
+            Self::ArgoRollouts => "argo-rollouts",
             Self::Flagger => "flagger",
             Self::PrometheusOperator => "prometheus-operator",
             Self::ClusterApi => "cluster-api",
@@ -232,6 +234,7 @@ impl Program {
             Self::CniPlugins => &[Debian(&["containernetworking-plugins"])],
             Self::Iptables => &[IPTABLES_DEB],
             Self::Busybox => &[Debian(&["busybox-static"])],
+            Self::ArgoRollouts => &[Go(&ARGO_ROLLOUTS, "github.com/argoproj/argo-rollouts/cmd/rollouts-controller")],
             Self::Flagger => &[Go(&OPERATORS, "github.com/fluxcd/flagger/cmd/flagger")],
             Self::PrometheusOperator => {
                 &[Go(&OPERATORS, "github.com/prometheus-operator/prometheus-operator/cmd/operator")]
@@ -314,11 +317,18 @@ const GITEA: Module = Module {
 const OPERATORS: Module =
     Module { go_mod: include_str!("../go/operators/go.mod"), go_sum: include_str!("../go/operators/go.sum"), tags: "" };
 
+const ARGO_ROLLOUTS: Module = Module {
+    go_mod: include_str!("../go/argo-rollouts/go.mod"),
+    go_sum: include_str!("../go/argo-rollouts/go.sum"),
+    tags: "",
+};
+
 const KINE: Module =
     Module { go_mod: include_str!("../go/kine/go.mod"), go_sum: include_str!("../go/kine/go.sum"), tags: "" };
 
 /// The folders of a controller's source that its tests apply: the module, the folder, and its name in the cache.
-pub(crate) const MANIFESTS: [(Program, &str, &str, &str); 4] = [
+pub(crate) const MANIFESTS: [(Program, &str, &str, &str); 5] = [
+    (Program::ArgoRollouts, "github.com/argoproj/argo-rollouts", "manifests/crds", "crds"),
     (Program::Flagger, "github.com/fluxcd/flagger", "charts/flagger/crds", "crds"),
     (
         Program::PrometheusOperator,
@@ -363,7 +373,7 @@ impl Module {
 mod tests {
     use super::*;
 
-    const MODULES: [&Module; 6] = [&KUBERNETES, &KWOK, &HELM, &GITEA, &OPERATORS, &KINE];
+    const MODULES: [&Module; 7] = [&KUBERNETES, &KWOK, &HELM, &GITEA, &OPERATORS, &ARGO_ROLLOUTS, &KINE];
 
     #[test]
     fn programs_report_their_pinned_versions() {

@@ -3,6 +3,7 @@
 //!
 //! With `UPDATE=1`, the statuses that they see become the samples in `spoke/core/tests/health/recorded-*.yaml`.
 
+mod argo_rollouts;
 mod cluster_api;
 mod flagger;
 mod prometheus;
@@ -23,20 +24,31 @@ use crate::scenarios::Scenario;
 use crate::site::log_folder;
 
 pub(crate) fn all() -> Vec<Scenario> {
-    [flagger::all(), prometheus::all(), cluster_api::all()].into_iter().flatten().collect()
+    [argo_rollouts::all(), flagger::all(), prometheus::all(), cluster_api::all()].into_iter().flatten().collect()
 }
 
 /// The controllers stop when the result is dropped.
 pub(crate) fn start(cluster: &Cluster) -> Result<Vec<Process>> {
-    Ok(vec![flagger::start(cluster)?, prometheus::start(cluster)?, cluster_api::start(cluster)?])
+    Ok(vec![
+        argo_rollouts::start(cluster)?,
+        flagger::start(cluster)?,
+        prometheus::start(cluster)?,
+        cluster_api::start(cluster)?,
+    ])
 }
 
 /// Installs the CRDs that come with a controller, and starts it as an administrator of the cluster.
 fn start_controller(cluster: &Cluster, program: Program, arguments: &[&str]) -> Result<Process> {
-    let crds = tools::data_dir(program)?.join("crds");
-    let crds = crds.to_str().context("the cache's path is not text")?;
-    cluster.run(&["create", "--validate=false", "-f", crds])?;
-    cluster.run(&["wait", "--for=condition=Established", "-f", crds])?;
+    let mut crds = String::new();
+    for entry in fs::read_dir(tools::data_dir(program)?.join("crds"))? {
+        let path = entry?.path();
+        if !path.ends_with("kustomization.yaml") {
+            crds.push_str("\n---\n");
+            crds.push_str(&fs::read_to_string(path)?);
+        }
+    }
+    cluster.run_with_input(&["create", "--validate=false", "-f", "-"], &crds)?;
+    cluster.run_with_input(&["wait", "--for=condition=Established", "-f", "-"], &crds)?;
     let mut command = Command::new(tools::program(program)?);
     command.args(arguments).env("KUBECONFIG", &cluster.kubeconfig);
     let log = log_folder()?.join(format!("{}.log", program.file_name()));
@@ -87,12 +99,15 @@ impl Recording {
     /// `heading` is the expected health and a description.
     fn add(&mut self, heading: &str, live: &Json) {
         let metadata = &live["metadata"];
-        let sample = json!({
+        let mut sample = json!({
             "apiVersion": live["apiVersion"],
             "kind": live["kind"],
             "metadata": {"name": metadata["name"], "namespace": "shop", "generation": metadata["generation"]},
             "status": live["status"],
         });
+        if let Some(replicas) = live["spec"].get("replicas") {
+            sample["spec"]["replicas"] = replicas.clone();
+        }
         self.0.push(format!("# {heading}\n{sample}\n"));
     }
 
