@@ -20,10 +20,15 @@ pub(crate) fn of(input: &RenderInput, manifest: &Manifest) -> Option<Defect> {
         return note(&["apiVersion"], message);
     }
     // The object keeps its identity, and a later release of Kubernetes may have that version.
-    if let Some((known, _)) = builtin_apis::near_miss(api_version, kind).filter(|_| misspelt_kind(manifest).is_none()) {
+    if let Some((known, _)) = builtin_apis::near_miss(api_version, kind)
+        && misspelt_kind(manifest).is_none()
+    {
         return note(&["kind"], format!("Kubernetes has no such kind in {api_version}; write `apiVersion: {known}`"));
     }
-    if let Some(key) = stray_key(manifest).filter(|_| api_version == "v1" && matches!(kind, "ConfigMap" | "Secret")) {
+    if api_version == "v1"
+        && matches!(kind, "ConfigMap" | "Secret")
+        && let Some(key) = stray_key(manifest)
+    {
         return note(&[key], format!("a {kind} has no field {key:?}; if it is a key, indent it below the others"));
     }
     let replace = ["metadata", "annotations", REPLACE];
