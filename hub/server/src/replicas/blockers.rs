@@ -11,6 +11,7 @@ use tonic::Status;
 
 use super::{Replicas, address};
 use crate::limits;
+use crate::status::RemoteStatus;
 
 /// By replica id: the address that a second process has announced for it, and when it last did so.
 pub(super) type Copies = BTreeMap<u64, (String, Instant)>;
@@ -30,13 +31,9 @@ impl Replicas {
         blockers.extend(self.unannounced_address());
         blockers.extend(self.lost_replicas());
         blockers.extend(self.broken_links());
-        blockers.extend(self.others().iter().filter_map(|member| self.slow_replica(member.id)));
+        let remote = self.status.remote();
+        blockers.extend(self.others().iter().filter_map(|member| slow_replica(remote, member.id, self.own_id())));
         blockers
-    }
-
-    fn slow_replica(&self, replica: u64) -> Option<Blocker> {
-        let age_secs = self.status.remote().age_secs(replica)?;
-        (age_secs >= REPLICA_SLOW_SECS).then(|| Blocker::ReplicaSlow { replica, observer: self.own_id(), age_secs })
     }
 
     /// The members at whose address another one answers.
@@ -84,6 +81,35 @@ impl Replicas {
     }
 }
 
+fn slow_replica(remote: &RemoteStatus, replica: u64, observer: u64) -> Option<Blocker> {
+    let age_secs = remote.age_secs(replica)?;
+    (age_secs >= REPLICA_SLOW_SECS).then_some(Blocker::ReplicaSlow { replica, observer, age_secs })
+}
+
 fn copied(replica: u64, address: &str) -> Blocker {
     Blocker::ReplicaCopied { replica, address: address::for_peers(address).to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replica_whose_status_is_delayed_is_slow_until_it_catches_up_or_is_unreachable() {
+        let remote = RemoteStatus::default();
+        let reason = || slow_replica(&remote, 2, 1).as_ref().map(Blocker::reason);
+        assert_eq!(reason(), None);
+
+        remote.set_clock(2, 1_000, REPLICA_SLOW_SECS * 1_000);
+        assert_eq!(reason(), Some("ReplicaSlow"));
+        let message = slow_replica(&remote, 2, 1).map(|slow| slow.to_string()).unwrap_or_default();
+        assert!(message.starts_with("replica 0000000000000002 is slow, as seen from replica 0000000000000001"));
+
+        remote.set_clock(2, 2_000, 0);
+        assert_eq!(reason(), None);
+
+        remote.set_clock(2, 3_000, REPLICA_SLOW_SECS * 1_000);
+        remote.mark_unreachable(2);
+        assert_eq!(reason(), None);
+    }
 }
