@@ -13,6 +13,7 @@
 
 mod guard;
 mod identities;
+mod namespace_changes;
 mod skipped;
 mod successors;
 
@@ -24,6 +25,7 @@ use proto_model::{GroupKind, Identity, Permit, assign, crd};
 
 pub use guard::{BundleGuard, Limit, UnapprovedMove, fleet_allowance};
 pub use identities::{Crd, Identities};
+pub use namespace_changes::namespace_changes;
 pub use skipped::SkippedReleases;
 
 use crate::source::catalog::Guard;
@@ -42,6 +44,8 @@ pub struct Removals {
     pub unverified: BTreeSet<Identity>,
     /// The ConfigMaps, Secrets and Jobs to delete that the same move replaces.
     pub replaced: BTreeSet<Identity>,
+    /// The custom resources that the bundle now has in another namespace; see [`Self::without_cluster_scoped`].
+    pub in_other_namespace: BTreeSet<Identity>,
     /// Whether the cluster's Jobs are known to have finished.
     pub are_jobs_finished: bool,
     /// The fields and versions that CRDs lose.
@@ -112,6 +116,9 @@ impl Removals {
         }
         if let Some(after) = after {
             removals.replaced = successors::replaced(&removals.objects, before, after);
+            if !removals.objects.is_empty() || !removals.kept.is_empty() {
+                removals.in_other_namespace = namespace_changes(&before.objects, named).into_keys().collect();
+            }
             let dropped = before.crds.iter().filter_map(|(id, crd)| Some((id, crd.dropped_by(after.crds.get(id)?))));
             removals.dropped_fields =
                 dropped.filter(|(_, paths)| !paths.is_empty()).map(|(id, paths)| (id.clone(), paths)).collect();
@@ -139,6 +146,16 @@ impl Removals {
     pub fn with_finished_jobs(&self) -> Option<Self> {
         let deletes_job = self.objects.iter().any(successors::is_job);
         deletes_job.then(|| Self { are_jobs_finished: true, ..self.clone() }.recounted())
+    }
+
+    /// The same move in a cluster where these kinds are cluster-scoped, so that a resource outlasts a change of its namespace.
+    #[must_use]
+    pub fn without_cluster_scoped(&self, kinds: &BTreeSet<GroupKind>) -> Self {
+        let is_removed = |id: &Identity| !(self.in_other_namespace.contains(id) && kinds.contains(&id.kind));
+        let mut rest = self.clone();
+        rest.objects.retain(is_removed);
+        rest.kept.retain(is_removed);
+        rest.recounted()
     }
 
     /// Whether it deletes an object that another bundle or commit may want, counted or not. The name of a generated one

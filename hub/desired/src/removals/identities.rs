@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use proto_model::annotations::Prune;
 use proto_model::crd::{self, Definition};
-use proto_model::{Digest, Identity, object};
+use proto_model::{Digest, GroupKind, Identity, object};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -30,6 +30,7 @@ pub struct Crd {
     /// The value of [`crd::MAY_DROP`].
     may_drop: String,
     is_create_only: bool,
+    is_cluster_scoped: bool,
 }
 
 impl Crd {
@@ -40,7 +41,14 @@ impl Crd {
             definition: Definition::of(manifest),
             may_drop: object::annotation(manifest, crd::MAY_DROP).unwrap_or_default().to_owned(),
             is_create_only: proto_model::ObjectPolicy::read_live(manifest).create_only,
+            is_cluster_scoped: manifest["spec"]["scope"] == "Cluster",
         }
+    }
+
+    /// The kind that it defines, if that is cluster-scoped.
+    #[must_use]
+    pub fn cluster_scoped_kind(&self) -> Option<GroupKind> {
+        self.is_cluster_scoped.then(|| self.definition.kind.clone())
     }
 
     /// The fields and versions that an update to `next` removes without Git naming them.

@@ -2,7 +2,6 @@
 
 mod alike;
 mod canaries;
-mod cluster_scoped;
 mod encrypted;
 mod fold;
 mod holds;
@@ -17,7 +16,7 @@ use std::sync::Arc;
 
 use hub_desired::desired::PairContent;
 use hub_desired::goal::{UnrenderedGap, withheld};
-use hub_desired::removals::{Identities, Removals};
+use hub_desired::removals::{Identities, Removals, namespace_changes};
 use hub_desired::source::catalog::Defect;
 use proto_model::annotations::Prune;
 use proto_model::difference::{self, Field};
@@ -271,7 +270,13 @@ impl<'a> BundleComparison<'a> {
     fn differences(&self, (old, new): Transition<'_>) -> Vec<ObjectChange> {
         let mut before = objects(self.before, self.bundle, old);
         let after = objects(self.after, self.bundle, new);
-        cluster_scoped::match_identities(self.after, &mut before, &after);
+        for (old, new) in namespace_changes(&before, &after) {
+            if self.new_owners.cluster_scoped_kinds().contains(&new.kind)
+                && let Some(manifest) = before.remove(&old)
+            {
+                before.insert(new, manifest);
+            }
+        }
         let mut changes = differences(&before, &after);
         if let Some(rendered) = new.and_then(|content| self.after.rendered(self.bundle, &content.variant)) {
             changes.iter_mut().for_each(|change| unapplied::mark(change, &before, &after, &rendered.variant.settings));

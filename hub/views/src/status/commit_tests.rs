@@ -12,6 +12,7 @@ mod freeze_tests;
 mod guarantee_tests;
 mod lapse_tests;
 mod model_tests;
+mod namespace_tests;
 mod notification_tests;
 mod observer_tests;
 mod on_call_tests;
@@ -108,6 +109,8 @@ impl Replica {
 struct Content {
     /// The names of its ConfigMaps; `None` if its body is missing.
     objects: Option<&'static [&'static str]>,
+    /// Replaces `objects`.
+    identities: Option<Identities>,
     dependencies: Vec<proto_model::variant::Dependency>,
     apply_rules: u32,
     backend: Option<Backend>,
@@ -120,7 +123,8 @@ impl Facts for Replica {
             |name: &str| GroupKind::of("v1", if name == "claim" { "PersistentVolumeClaim" } else { "ConfigMap" });
         let identity = |name: &str| Identity { kind: kind(name), namespace: "shop".into(), name: name.into() };
         if let Some(content) = self.contents.get(&of.variant) {
-            return Some(Arc::new(content.objects?.iter().copied().map(identity).collect()));
+            let config_maps = content.objects?.iter().copied().map(identity);
+            return Some(Arc::new(content.identities.clone().unwrap_or_else(|| config_maps.collect())));
         }
         Some(Arc::new(std::iter::once("web").chain(has_extra.then_some("extra")).map(identity).collect()))
     }

@@ -10,7 +10,7 @@ use hub_desired::desired::{
 use hub_desired::goal::withheld;
 use hub_desired::source::catalog::Guard;
 use hub_desired::source::tree::{File, Mode, Snapshot};
-use hub_render::worktree::plan::{ChangeKind, plan};
+use hub_render::worktree::plan::{ChangeKind, Plan, plan};
 use hub_render::worktree::{FleetCluster, Loader, SourceRole, Worktree};
 use hub_render::{RenderError, Renderer};
 use proto_model::Digest;
@@ -187,12 +187,14 @@ pub(crate) fn a_cluster_scoped_resource_survives_another_namespace() -> Result<(
             "metadata": {"name": "issuers.example.com"}, "spec": spec});
         sample.write("operator/crd.json", &crd.to_string())?;
         let tree = |namespace: &str| {
-            let metadata = json!({"name": "main", "namespace": namespace});
+            let metadata =
+                json!({"name": "main", "namespace": namespace, "annotations": {"drover.dev/prune": "confirm"}});
             let issuer = json!({"apiVersion": "example.com/v1", "kind": "Issuer", "metadata": metadata});
             sample.write("app/issuer.json", &issuer.to_string())?;
             sample.as_on_hub()
         };
-        let changes = plan(&tree("a")?, &tree("b")?).changes;
+        let Plan { changes, holds, .. } = plan(&tree("a")?, &tree("b")?);
+        ensure!(holds.is_empty() == (scope == "Cluster"), "{scope}: {holds:?}");
         let kinds = Vec::from_iter(changes.iter().flat_map(|change| &change.objects).map(|object| object.kind));
         ensure!(kinds == expected, "{scope}: {changes:?}");
     }

@@ -1,5 +1,5 @@
-//! Corrects the removals between two pairs by what is known of one cluster: the releases that it has skipped, its Jobs and
-//! its spoke.
+//! Corrects the removals between two pairs by what is known of one cluster: its CRDs, the releases that it has skipped,
+//! its Jobs and its spoke.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use hub_desired::goal::Pair;
 use hub_desired::removals::{Removals, SkippedReleases};
 use proto_model::annotations::Prune;
 use proto_model::verdict::KEPT_OBJECTS_MAX;
-use proto_model::{Identity, Permit, crd};
+use proto_model::{GroupKind, Identity, Permit, crd};
 
 use super::{Facts, identities};
 use crate::state::{Bundle, ClusterId, Fleet, skipped_pairs};
@@ -29,6 +29,9 @@ pub(super) fn correct(
     cluster: ClusterId,
     removals: &mut Arc<Removals>,
 ) {
+    if !removals.in_other_namespace.is_empty() {
+        *removals = Arc::new(removals.without_cluster_scoped(&cluster_scoped_kinds(fleet, facts, cluster)));
+    }
     // A bundle is not Healthy while one of its Jobs runs.
     if bundle.reports.is_settled(cluster)
         && let Some(finished) = removals.with_finished_jobs()
@@ -50,6 +53,15 @@ pub(super) fn correct(
     {
         Arc::make_mut(removals).dropped_fields.clear();
     }
+}
+
+/// By the CRDs that any bundle has assigned to the cluster.
+fn cluster_scoped_kinds(fleet: &Fleet, facts: &dyn Facts, cluster: ClusterId) -> BTreeSet<GroupKind> {
+    let mut kinds = BTreeSet::new();
+    for list in fleet.bundles().values().filter_map(|bundle| facts.identities(&fleet.assigned(bundle, cluster)?)) {
+        kinds.extend(list.crds.values().filter_map(|crd| crd.cluster_scoped_kind()));
+    }
+    kinds
 }
 
 fn skipped_releases(

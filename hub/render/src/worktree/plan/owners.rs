@@ -2,10 +2,10 @@
 //! deletion.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::removals::{Identities, Removals};
-use proto_model::Identity;
+use proto_model::{GroupKind, Identity};
 use roaring::RoaringBitmap;
 
 use super::super::Worktree;
@@ -14,6 +14,7 @@ pub(super) struct Owners<'a> {
     tree: &'a Worktree,
     /// Built for the first object that is added or removed.
     index: OnceCell<OwnerIndex<'a>>,
+    cluster_scoped_kinds: OnceCell<BTreeSet<GroupKind>>,
 }
 
 struct OwnerIndex<'a> {
@@ -36,7 +37,16 @@ impl<'a> OwnerIndex<'a> {
 
 impl<'a> Owners<'a> {
     pub(super) fn of(tree: &'a Worktree) -> Self {
-        Self { tree, index: OnceCell::new() }
+        Self { tree, index: OnceCell::new(), cluster_scoped_kinds: OnceCell::new() }
+    }
+
+    /// By the CRDs of all bundles.
+    pub(super) fn cluster_scoped_kinds(&self) -> &BTreeSet<GroupKind> {
+        self.cluster_scoped_kinds.get_or_init(|| {
+            let renderings = self.tree.rendered.values().flat_map(|variants| variants.values());
+            let objects = renderings.flat_map(|rendered| &rendered.meta.objects);
+            objects.filter_map(|object| object.crd.as_ref()?.cluster_scoped_kind()).collect()
+        })
     }
 
     /// A bundle other than `except` that contains the object in this cluster.
@@ -64,7 +74,10 @@ impl<'a> Owners<'a> {
                 transferred.entry(to.to_owned()).or_default().push(id.clone());
             }
         }
-        let removals = Removals::with_transfers(before, after, transferred, std::collections::BTreeSet::new());
+        let mut removals = Removals::with_transfers(before, after, transferred, BTreeSet::new());
+        if !removals.in_other_namespace.is_empty() {
+            removals = removals.without_cluster_scoped(self.cluster_scoped_kinds());
+        }
         // A plan assumes that the earlier release has been fully applied.
         removals.with_finished_jobs().unwrap_or(removals)
     }
