@@ -6,6 +6,8 @@ pub use spoke_core::limits::*;
 /// This one is large because h2 charges 256 bytes for each unread small frame and closes the connection above half of
 /// it.
 pub const SYNC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// How long a spoke that exits for an unreadable ledger tries to tell the hub.
+pub const HALT_REPORT_SECS_MAX: u64 = 10;
 /// The time until a failed reading of facts is retried, and between two readings of the version and of the nodes.
 pub const PROFILE_POLL_SECS: u64 = 5;
 pub const VERSION_POLL_SECS: u64 = 60;

@@ -54,3 +54,12 @@ pub(super) async fn admitted(
         }
     }
 }
+
+/// Records why a spoke cannot send a Hello. It gets no session.
+pub(super) fn record_failure(server: &SpokeServer, cluster: &str, peer: &Peer, cause: String) -> End {
+    match admission::check_identity(server.log.state().fleet(), cluster, peer.key) {
+        Ok(_) if server.status.record_spoke_failure(cluster, cause) => End::Refused(Refusal::Retry),
+        Err(refusal) if server.replicas.is_leader() => End::Refused(refusal),
+        _ => End::Redirect,
+    }
+}

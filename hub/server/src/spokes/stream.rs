@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
 
-use super::admission::admitted;
+use super::admission::{admitted, record_failure};
 use super::outgoing::{Batch, Sender as Out};
 use super::profile::ProfileWriter;
 use super::registry::StreamHandle;
@@ -70,7 +70,11 @@ pub(super) async fn serve(
     let mut inbound = Inbound { messages: inbound, reader: to_hub::Reader::default() };
     // Short steps are boxed here and below, so that their state does not enlarge every stream's task.
     let attached = Box::pin(async {
-        let hello = inbound.hello().await?;
+        let hello = match inbound.first().await? {
+            ToHub::Hello(hello) => hello,
+            ToHub::ClusterError(cause) => return Err(record_failure(&server, &cluster, &peer, cause)),
+            _ => return Err(End::ProtocolError("the first message must be a Hello".into())),
+        };
         let confirmed = server.status.confirmed_sessions(&cluster);
         let (_attaching, place) = turn::wait(&server, &cluster, wait, &out).await?;
         let admitted = admitted(&server, &cluster, &peer, &hello, &confirmed).await?;
@@ -149,13 +153,9 @@ impl Inbound {
         }
     }
 
-    async fn hello(&mut self) -> Result<Hello, End> {
-        match timeout(Duration::from_secs(limits::HELLO_SECS_MAX), self.next()).await {
-            Ok(Ok(ToHub::Hello(hello))) => Ok(hello),
-            Ok(Ok(_)) => Err(End::ProtocolError("the first message must be a Hello".into())),
-            Ok(Err(end)) => Err(end),
-            Err(_) => Err(End::ProtocolError("timed out waiting for Hello".into())),
-        }
+    async fn first(&mut self) -> Result<ToHub, End> {
+        let first = timeout(Duration::from_secs(limits::HELLO_SECS_MAX), self.next()).await;
+        first.unwrap_or_else(|_| Err(End::ProtocolError("timed out waiting for Hello".into())))
     }
 }
 

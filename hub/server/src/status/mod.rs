@@ -293,6 +293,21 @@ impl StatusStore {
         });
     }
 
+    /// Views show the replica that had the cluster's last session. Returns `false` if that is another one.
+    pub(crate) fn record_spoke_failure(&self, cluster: &str, cause: String) -> bool {
+        if self.is_remote(cluster) {
+            return false;
+        }
+        let stored = self.stored_connection(cluster).unwrap_or_default();
+        self.update_connection(cluster, |connection| {
+            if *connection == Connection::default() {
+                *connection = stored;
+            }
+            connection.cluster_error = cause;
+        });
+        true
+    }
+
     pub(crate) fn add_sent_bytes(&self, cluster: &str, bytes: u64) {
         self.with_cluster(cluster, |entry| entry.connection.sent_delta_bytes += bytes);
     }

@@ -80,7 +80,7 @@ pub struct Connection {
     pub nack: Option<Nack>,
     /// Whether the spoke is too old to honour suspensions set at the hub.
     pub ignores_suspensions: bool,
-    /// Why the spoke could not renew its Lease, which makes it disconnect; empty if it has reported nothing.
+    /// Why the spoke cannot renew its Lease or read its ledger, and so has no session; empty if it has reported nothing.
     pub cluster_error: String,
     /// How far the spoke's clock was ahead when it connected; 0 if that is unknown or within the tolerance.
     pub clock_skew_secs: i64,

@@ -33,16 +33,46 @@ pub(crate) struct HubConnection {
     route: Option<Box<Route>>,
     last_error: String,
     connections: u64,
+    /// Why the ledger cannot be read. While it is set, a new stream carries only that, and the agent does not get it.
+    ledger_failure: Option<String>,
 }
 
 impl HubConnection {
     pub(crate) fn new(events: mpsc::Receiver<HubEvent>, ready: watch::Sender<bool>) -> Self {
-        Self { events, ready, outbox: None, route: None, last_error: String::new(), connections: 0 }
+        Self {
+            events,
+            ready,
+            outbox: None,
+            route: None,
+            last_error: String::new(),
+            connections: 0,
+            ledger_failure: None,
+        }
     }
 
     /// Allows streams to be opened. The agent cannot send Hello before it has loaded its ledger.
-    pub(crate) fn set_ready(&self) {
+    pub(crate) fn set_ready(&mut self) {
+        self.ledger_failure = None;
         self.ready.send_replace(true);
+    }
+
+    /// Tells the hub on each new stream, until [`Self::set_ready`].
+    pub(crate) fn report_ledger_failure(&mut self, cause: String) {
+        self.close_session("the ledger cannot be read");
+        self.ledger_failure = Some(cause);
+        self.ready.send_replace(true);
+    }
+
+    /// Waits until the hub has answered a stream that reports the failure.
+    pub(crate) async fn failure_reported(&mut self) {
+        let mut is_sent = false;
+        while let Some(event) = self.next_event().await {
+            is_sent |= matches!(event, HubEvent::Connected(..));
+            if is_sent && matches!(event, HubEvent::Message(_)) {
+                return;
+            }
+            self.handle(event);
+        }
     }
 
     /// Cancel safe.
@@ -53,6 +83,10 @@ impl HubConnection {
     /// Updates the connection state, and returns the event for the agent if there is one.
     pub(crate) fn handle(&mut self, event: HubEvent) -> Option<Event> {
         match event {
+            HubEvent::Connected(outbox, _) if let Some(cause) = &self.ledger_failure => {
+                outbox.push_failure(cause.clone());
+                None
+            }
             HubEvent::Connected(outbox, route) => {
                 (self.outbox, self.route) = (Some(outbox), Some(route));
                 self.connections += 1;

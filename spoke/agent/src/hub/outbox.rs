@@ -103,6 +103,12 @@ impl Outbox {
         self.state.lock().queue.accepts_cluster_errors = true;
     }
 
+    /// Sends the cause in place of a Hello. An older hub ends the stream, as it would without any message.
+    pub(crate) fn push_failure(&self, cause: String) {
+        self.allow_cluster_errors();
+        self.push(ToHub::ClusterError(cause));
+    }
+
     /// `partial` is added to the Hello, because the agent sees only complete messages.
     pub(crate) fn new(partial: Option<PartialPart>) -> Self {
         Self { partial: partial.map(Box::new), ..Self::default() }

@@ -17,7 +17,7 @@ use spoke_core::port::{KubeEvent, Outcome, marked};
 use spoke_core::status::local::{AdminRequest, AdminResponse};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinError;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::admin::server::{AdminServer, Call, Reply};
@@ -120,6 +120,20 @@ impl EventLoop {
     }
 
     pub(crate) async fn run(mut self, stop: impl Future<Output = ()> + Send) -> Result<(), RunError> {
+        let result = self.run_until(stop).await;
+        match &result {
+            Ok(()) => self.shut_down().await,
+            Err(RunError::Halted(cause)) => {
+                self.hub.report_ledger_failure(cause.clone());
+                // The hub may be unreachable.
+                let _ = timeout(Duration::from_secs(limits::HALT_REPORT_SECS_MAX), self.hub.failure_reported()).await;
+            }
+            Err(_) => {}
+        }
+        result
+    }
+
+    async fn run_until(&mut self, stop: impl Future<Output = ()> + Send) -> Result<(), RunError> {
         tokio::pin!(stop);
         let first_keys = self.age_keys.try_recv().ok();
         self.step_if_some(first_keys.map(Event::AgeKeys))?;
@@ -132,7 +146,7 @@ impl EventLoop {
             let delay = wake_at.map(|at| Duration::from_millis(at.saturating_sub(self.clock.millis())));
             // Not `biased`: ready branches are picked at random, so that a busy source cannot starve the others.
             tokio::select! {
-                () = &mut stop => break,
+                () = &mut stop => return Ok(()),
                 Some(completion) = self.executor.next_completion() => self.on_completion(completion)?,
                 Some(event) = self.hub.next_event() => {
                     let event = self.hub.handle(event);
@@ -151,8 +165,6 @@ impl EventLoop {
                 () = sleep(delay.unwrap_or_default()), if delay.is_some() => {}
             }
         }
-        self.shut_down().await;
-        Ok(())
     }
 
     fn now(&self) -> Now {
@@ -211,6 +223,7 @@ impl EventLoop {
                 if let Some(error) = self.lease.error_report(&result).filter(|_| self.agent.statistics().is_connected) {
                     self.hub.send(ToHub::ClusterError(error));
                 }
+                self.report_load_error();
                 let change = self.lease.complete_renewal(sent_at, self.clock.millis(), &result);
                 self.step_if_some(change)
             }
@@ -218,6 +231,13 @@ impl EventLoop {
                 self.recorder.event_finished(&result);
                 Ok(())
             }
+        }
+    }
+
+    fn report_load_error(&mut self) {
+        let error = self.executor.load_error();
+        if !error.is_empty() {
+            self.hub.report_ledger_failure(format!("the ledger cannot be read: {error}"));
         }
     }
 

@@ -94,9 +94,14 @@ impl Executor {
         }
     }
 
+    /// Why the ledger's load keeps failing; empty if it does not.
+    pub(crate) fn load_error(&self) -> String {
+        self.load_error.lock().clone()
+    }
+
     /// Why the ledger cannot be loaded from or written to the cluster; empty if it can.
     pub(crate) fn ledger_error(&self) -> String {
-        let error = self.load_error.lock().clone();
+        let error = self.load_error();
         if error.is_empty() { self.ledger.ledger_spill_reason() } else { error }
     }
 

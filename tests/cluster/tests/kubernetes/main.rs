@@ -24,6 +24,7 @@ mod cluster_restore;
 mod cluster_upgrades;
 mod cluster_variables;
 mod conformance;
+mod damaged_ledger;
 mod encrypted_secrets;
 mod encrypted_values;
 mod faults;
