@@ -89,6 +89,9 @@ pub struct Baseline {
     /// It is new, and the release removes a workload that worked.
     #[serde(skip_serializing_if = "is_default")]
     pub is_successor: bool,
+    /// A Rollout or Canary controlled a part of it at its last apply.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_delegated: bool,
     /// A rollback has found it paused by hand, and has yet to resume it.
     #[serde(skip_serializing_if = "is_default")]
     pub must_resume: bool,

@@ -7,6 +7,8 @@ use serde_json::{Value as Json, json};
 use super::fake::{World, config, manifest, permit};
 use super::shop::{self, Shop};
 use crate::agent::Event;
+use crate::ledger::inventory::Inventory;
+use crate::ledger::release::ReleaseRecord;
 
 fn object(api_version: &str, kind: &str, name: &str, spec: Json) -> Json {
     let mut object = manifest(api_version, kind, name);
@@ -214,7 +216,7 @@ fn remove_controller(world: &mut World, rest: &[Json], until: &str) {
 
 #[test]
 fn workload_has_the_primarys_pods_before_it_gets_traffic_and_the_canary_is_pruned() {
-    for restart_at in [None, Some("patch Deployment"), Some("apply Service")] {
+    for restart_at in [None, Some("first plan"), Some("patch Deployment"), Some("apply Service")] {
         let mut manifests = flagger("1", "a");
         manifests[0]["spec"].as_object_mut().unwrap().remove("replicas");
         let mut world = World::new();
@@ -224,9 +226,15 @@ fn workload_has_the_primarys_pods_before_it_gets_traffic_and_the_canary_is_prune
         take_field(&mut world, "front", "selector", json!({"app": "web-primary"}));
         world.object_mut("web").manifest["spec"]["replicas"] = 0.into();
         world.touch("web");
+        world.advance(60_000);
 
+        let mut records_before = world.records.clone();
+        records_before.retain(|key, _| *key == Inventory::key("main/web") || *key == ReleaseRecord::key("main/web"));
         remove_controller(&mut world, &manifests[..3], "patch Deployment");
-        if restart_at == Some("patch Deployment") {
+        if restart_at == Some("first plan") {
+            world.records.extend(records_before);
+        }
+        if matches!(restart_at, Some("first plan" | "patch Deployment")) {
             world.restart();
         }
         world.release_until("apply Deployment");

@@ -364,4 +364,5 @@ fn begin_pass(bundle: &mut Bundle, now: u64) {
     bundle.is_pruning = bundle.has_obsolete_objects();
     bundle.refresh_objects(now);
     bundle.observe_release(now);
+    reclaim::record_delegations(bundle, now);
 }

@@ -58,8 +58,21 @@ pub(super) fn begin(bundle: &mut Bundle, desired: &DesiredObjects, now: u64) {
     }
 }
 
-/// After a restart, the inventory shows an unfinished reclaim as an obsolete controller next to an object that has lost
-/// the record of its apply.
+/// Keeps on record which objects are delegated, because a restart can come between a change and its first plan.
+pub(super) fn record_delegations(bundle: &mut Bundle, now: u64) {
+    let mut has_changed = false;
+    for object in bundle.objects.values_mut().filter(|object| object.is_applied()) {
+        let Some(target) = &object.target else { continue };
+        has_changed |= object.baseline.is_delegated != target.delegation.is_some();
+        object.baseline.is_delegated = target.delegation.is_some();
+    }
+    if has_changed {
+        bundle.mark_unsaved(now);
+    }
+}
+
+/// After a restart, the ledger shows an unfinished reclaim as an obsolete controller next to an object that is still
+/// delegated, or that has lost the record of its apply.
 fn interrupted(
     bundle: &Bundle,
     desired: &DesiredObjects,
@@ -71,7 +84,8 @@ fn interrupted(
         is_controller && other.namespace == identity.namespace && !desired.targets.contains_key(other)
     };
     let was_reset = object.tracked.applied.is_none() && object.tracked.managed.is_some();
-    Delegation::of_kind(&identity.kind).filter(|_| was_reset && bundle.objects.keys().any(is_leaving))
+    let is_unfinished = (object.baseline.is_delegated || was_reset) && bundle.objects.keys().any(is_leaving);
+    if is_unfinished { Delegation::of_kind(&identity.kind) } else { None }
 }
 
 fn rollout_of(bundle: &Bundle, workload: &Identity) -> Option<Identity> {
