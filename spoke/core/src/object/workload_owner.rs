@@ -39,6 +39,10 @@ impl WorkloadOwner {
         if !is_custom && !is_cron_job(identity) || object.is_some_and(|object| checks.decides(kind, object)) {
             return None;
         }
+        // The Pods of fenced instances are meant to be unready, and the operator updates no other until they are back.
+        if kind.is("postgresql.cnpg.io", "Cluster") && object.is_some_and(health::is_fenced) {
+            return None;
+        }
         let row = HELM_RELEASES.iter().find(|(group, name, _)| kind.is(group, name));
         let namespace = match row {
             Some((_, _, None)) => "",

@@ -112,7 +112,8 @@ impl World {
         }
         match op {
             Op::Discover(kind) => {
-                let namespaced = !kind.kind.kind.starts_with("Cluster");
+                let namespaced =
+                    kind.kind.is("postgresql.cnpg.io", "Cluster") || !kind.kind.kind.starts_with("Cluster");
                 let resource = format!("{}s.{}", kind.kind.kind.to_lowercase(), kind.kind.group);
                 vec![done(Outcome::Discovered { namespaced, resource })]
             }

@@ -324,3 +324,21 @@ fn log_of_a_failed_container_is_read_only_if_logs_are_allowed() {
         assert_eq!(shop.world.log().iter().filter(|line| *line == "keep log shop/server-0").count(), reads);
     }
 }
+
+#[test]
+fn pods_of_a_fenced_database_do_not_count() {
+    let database = |version: u32, fenced: &str| {
+        let mut cluster = resource("postgresql.cnpg.io/v1", "Cluster", json!({"version": version}));
+        cluster["metadata"]["annotations"] = json!({"cnpg.io/fencedInstances": fenced});
+        [cluster]
+    };
+    let status = json!({"phase": "Cluster in healthy state"});
+    for (fenced, passes) in [(r#"["*"]"#, true), ("[]", false)] {
+        let mut shop = Shop::new(&database(1, "[]"));
+        shop.world.set_status("main", status.clone());
+        shop.put_pod("main", "first", ready()).after(60).release(&database(2, fenced)).after(1);
+        shop.world.set_status("main", status.clone());
+        shop.after(10).put_pod("main", "first", running(1, false)).after(60);
+        assert_eq!(shop.world.report(SHOP).is_passing(), passes, "{fenced}");
+    }
+}

@@ -22,6 +22,7 @@ use crate::object::live::Depth;
 pub use checks::Checks;
 use conditions::Conditions;
 pub use explanation::Explanation;
+pub(crate) use library::is_fenced;
 pub use pods::Workload;
 
 /// The health of one object.

@@ -21,7 +21,7 @@ const ALL_INSTANCES: &str = "*";
 
 /// Whether fencing alone keeps it from being ready. The Pod of a fenced instance runs, but PostgreSQL is shut down. The operator
 /// waits for that Pod, and meanwhile updates neither the phase nor the condition Ready.
-pub(super) fn is_fenced(object: &Json) -> bool {
+pub(crate) fn is_fenced(object: &Json) -> bool {
     let list = annotation(object, "cnpg.io/fencedInstances").unwrap_or_default();
     let fenced: Vec<String> = serde_json::from_str(list).unwrap_or_default();
     // The operator fences such a replica by itself.

@@ -19,6 +19,7 @@ mod virtual_machine;
 
 use proto_model::GroupKind;
 
+pub(crate) use cloud_native_pg::is_fenced;
 pub(super) use rule::Rule;
 pub(super) use upgrades::provider_control_plane;
 
