@@ -58,8 +58,6 @@ pub struct LiveSummary {
     pub is_unlabelled: bool,
     /// The storage that a PersistentVolumeClaim requests.
     pub claim_size: Option<Box<str>>,
-    /// Identifies the ports of a Service or workload.
-    pub ports: Option<Box<Digest>>,
     pub signal: Option<Box<Signal>>,
     pub assessment: Assessment,
     /// Set if its Pods can explain its health.
@@ -116,13 +114,7 @@ impl LiveSummary {
             (None, LiveState::Live(seen)) if seen.uid == live.uid => seen.owner.clone(),
             (object, _) => WorkloadOwner::of(&live.identity, object.as_deref(), checks).map(Box::new),
         };
-        let ports = match (&live.object, before) {
-            (Some(object), _) => super::ports::digest(&live.identity.kind, object),
-            (None, LiveState::Live(seen)) if seen.uid == live.uid => seen.ports.clone(),
-            (None, _) => None,
-        };
         Self {
-            ports,
             signal,
             owner,
             claim_size: claim_size(live).map(Box::from),
@@ -242,7 +234,6 @@ mod tests {
     fn live() -> LiveSummary {
         LiveSummary {
             owner_uids: Box::default(),
-            ports: None,
             signal: None,
             claim_size: None,
             uid: "u".into(),

@@ -5,8 +5,7 @@
 
 use std::sync::Arc;
 
-use proto_model::{Digest, GroupKind};
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
 use super::order::has_ready_endpoint;
 use crate::ledger::release::{PortTarget, PortTargets};
@@ -35,26 +34,6 @@ impl PodPorts {
         let is_reliable = !declared.is_empty() && !probed.is_empty();
         Self { numbers: declared.into_iter().chain(probed).filter_map(number).collect(), is_reliable }
     }
-}
-
-/// Identifies the ports of a Service or of a workload's Pods. The API server's defaults do not change it.
-pub(crate) fn digest(kind: &GroupKind, object: &Json) -> Option<Box<Digest>> {
-    let mut ports = Vec::new();
-    if kind.is("", "Service") {
-        for port in object["spec"]["ports"].as_array()? {
-            ports.push(json!([port["name"], port["port"], port.get("targetPort").unwrap_or(&port["port"])]));
-        }
-    } else if kind.group == "apps" {
-        let spec = &object["spec"]["template"]["spec"];
-        let containers =
-            || ["initContainers", "containers"].into_iter().filter_map(|field| spec[field].as_array()).flatten();
-        let declared = containers().filter_map(|container| container["ports"].as_array()).flatten();
-        ports.extend(declared.map(|port| port["name"].clone()));
-        ports.push(json!(PodPorts::of(containers()).numbers));
-    } else {
-        return None;
-    }
-    Some(Box::new(Digest::of_json(&ports.into())))
 }
 
 /// How a release has changed a port's target to a number that no selected Pod template mentions. Ordered best first.

@@ -40,10 +40,15 @@ impl Service {
         self.selector.iter().all(|(key, value)| labels.get(key) == Some(value))
     }
 
-    /// Whether a NetworkPolicy may limit the connections to its Pods, which can have more labels than it selects.
+    /// Whether a NetworkPolicy may keep the spoke out of its Pods, which can have more labels than it selects. A rule without
+    /// `from` treats all clients alike.
     pub(crate) fn may_be_isolated_by(&self, policy: &Json) -> bool {
         let mut required = policy["spec"]["podSelector"]["matchLabels"].as_object().into_iter().flatten();
-        policy["spec"]["policyTypes"] != serde_json::json!(["Egress"])
+        let rules = policy["spec"]["ingress"].as_array();
+        let is_for_everyone =
+            rules.is_some_and(|rules| !rules.is_empty() && rules.iter().all(|rule| rule["from"].is_null()));
+        !is_for_everyone
+            && policy["spec"]["policyTypes"] != serde_json::json!(["Egress"])
             && required.all(|(key, value)| self.selector.get(key).is_none_or(|own| value == own))
     }
 

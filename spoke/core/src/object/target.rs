@@ -17,7 +17,7 @@ use crate::object::order::{self, Stage};
 use crate::object::progressive::{self, Delegation, Subject};
 use crate::object::secret_variables::{self, Binder};
 use crate::object::service::Service;
-use crate::object::{field_rules, ports, scaler, secret};
+use crate::object::{field_rules, scaler, secret};
 
 const WRONG_BACKEND: &str =
     "is an Ansible bundle, but this spoke manages a Kubernetes cluster; exclude this cluster from the bundle's targets";
@@ -72,8 +72,6 @@ pub struct Target {
     /// Whether a release may take all its endpoints or nodes away.
     pub allows_empty: bool,
     pub service: Option<Box<Service>>,
-    /// See [`ports::digest`].
-    pub ports: Option<Box<Digest>>,
     /// Set if a Rollout or Canary of the bundle controls a part of it.
     pub delegation: Option<Delegation>,
     /// Set for a Rollout or Canary that releases another object of the bundle.
@@ -255,7 +253,6 @@ impl Target {
             is_paused: manifest["spec"]["paused"] == true,
             allows_empty: object::annotation(manifest, proto_model::annotations::ALLOW_EMPTY) == Some("true"),
             service: Service::of(&identity.kind, manifest).map(Box::new),
-            ports: ports::digest(&identity.kind, manifest),
             calls: order::called_services(&identity.kind, manifest),
             version,
             stage: Stage::of_manifest(manifest),

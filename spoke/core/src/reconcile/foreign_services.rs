@@ -169,7 +169,7 @@ pub(super) fn on_read(
 
 pub(super) fn may_have_old_pods(bundle: &Bundle) -> bool {
     let is_updating = |object: &ObjectState| {
-        object.judged().lasting_workload().is_some()
+        (object.judged().lasting_workload().is_some() || object.readiness.owned.is_some())
             && !matches!(object.judged().standing(), Standing::Works | Standing::Unrelated(_))
     };
     !bundle.is_applied() || bundle.has_obsolete_objects() || bundle.targets().any(|(_, object)| is_updating(object))

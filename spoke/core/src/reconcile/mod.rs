@@ -36,6 +36,7 @@ mod pod_monitor;
 mod port_checks;
 mod queue;
 mod recovery;
+mod recreations;
 mod release;
 mod removed_fields;
 mod report;

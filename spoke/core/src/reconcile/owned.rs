@@ -24,6 +24,7 @@ use super::job_events::JobContext;
 use super::job_runs::JobCheck;
 use super::object_state::{Judgement, ObjectState, Standing};
 use super::owner_scan::Found;
+use super::recreations::Recreations;
 use super::release::workload_before;
 use crate::ledger::release::{Baseline, CronJobRuns};
 use crate::object::diff::{LiveState, LiveSummary};
@@ -34,6 +35,7 @@ pub(crate) struct OwnedWorkloads {
     /// With the unfinished Jobs that have the change.
     pub(super) workloads: BTreeMap<Identity, ObjectState>,
     pub(super) jobs: JobCheck,
+    pub(super) recreations: Recreations,
     jobs_created_at: BTreeMap<Identity, u64>,
     /// The last failure of each. Its Pod may be gone before a scan finds that the Job has ended.
     job_failures: BTreeMap<Identity, String>,
@@ -66,6 +68,7 @@ impl OwnedWorkloads {
         self.abandoned_jobs.extend(std::mem::take(&mut self.jobs_created_at).into_keys());
         self.jobs = JobCheck::default();
         self.job_failures.clear();
+        self.recreations.on_owner_changed();
     }
 
     pub(super) fn remember_job_failures(&mut self) {
@@ -204,6 +207,10 @@ impl<'a> Judgement<'a> {
         self.object.readiness.owned.as_ref().map(|owned| &owned.jobs)
     }
 
+    pub(super) fn recreations(self) -> Option<&'a Recreations> {
+        self.object.readiness.owned.as_ref().map(|owned| &owned.recreations)
+    }
+
     pub(super) fn job_problem(self) -> Option<(Health, ProblemReason, &'a str)> {
         self.job_check()?.problem()
     }
@@ -220,6 +227,7 @@ impl<'a> Judgement<'a> {
     /// Whether it must be followed beyond its rollout.
     pub(super) fn has_trouble_behind(self) -> bool {
         self.job_problem().is_some()
+            || self.recreations().and_then(Recreations::problem).is_some()
             || self.is_unanalysed()
             || self.object.readiness.owned.as_ref().is_some_and(|owned| owned.may_have_stuck_job())
             || self

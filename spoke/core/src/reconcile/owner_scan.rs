@@ -276,7 +276,7 @@ impl OwnerScan {
             installers.for_each(|root| root.add(kind, object));
             return None;
         }
-        match self.search(&owners, limits::OWNER_DEPTH_MAX) {
+        match self.search(&owners, limits::OWNER_DEPTH_MAX, false) {
             Search::Root(index) if self.deletions == Deletions::Received => self.roots[index].add_deleted_job(object),
             Search::Root(index) => self.roots[index].add(kind, object),
             Search::Unread(owner) => return Some(owner),
@@ -287,14 +287,15 @@ impl OwnerScan {
 
     fn add_refusal(&mut self, event: &Json) {
         let Ok(subject) = OwnerReference::deserialize(&event["involvedObject"]) else { return };
-        let search = self.search(&Owners { references: vec![subject], by_label: None }, limits::OWNER_DEPTH_MAX);
+        let search = self.search(&Owners { references: vec![subject], by_label: None }, limits::OWNER_DEPTH_MAX, false);
         for (index, root) in self.roots.iter_mut().enumerate() {
             let is_about_owner = matches!(search, Search::Root(found) if found == index);
             root.found.jobs.add_refusal(event, is_about_owner, root.owner.redactor.as_ref());
         }
     }
 
-    fn search(&self, owners: &Owners, depth: usize) -> Search {
+    /// A workload answers for its own Pods, so the search passes one only on the way from something that such a Pod owns.
+    fn search(&self, owners: &Owners, depth: usize, is_above_pod: bool) -> Search {
         if let Some(index) = self.roots.iter().position(|root| owners.include(root)) {
             return Search::Root(index);
         }
@@ -303,11 +304,12 @@ impl OwnerScan {
         }
         for owner in &owners.references {
             let kind = GroupKind::of(&owner.api_version, &owner.kind);
-            let is_custom = !is_built_in(&kind.group);
+            let is_above_pod = is_above_pod || kind.is("", "Pod");
+            let is_read = is_above_pod || !is_built_in(&kind.group);
             let found = match self.ancestry.get(&owner.uid) {
-                _ if judges_its_workloads(&kind) => Search::None,
-                Some(next) => self.search(next, depth - 1),
-                None if is_custom && self.ancestry.len() < limits::OWNER_READS_MAX => Search::Unread(owner.clone()),
+                _ if judges_its_workloads(&kind) || kind.group == "apps" && !is_above_pod => Search::None,
+                Some(next) => self.search(next, depth - 1, is_above_pod),
+                None if is_read && self.ancestry.len() < limits::OWNER_READS_MAX => Search::Unread(owner.clone()),
                 None => Search::None,
             };
             if !matches!(found, Search::None) {

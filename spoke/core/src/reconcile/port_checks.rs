@@ -1,10 +1,11 @@
-//! Connects to the ports of a Service before and after a release that changes them, or the ports of its Pods.
+//! Connects to the ports of a Service before and after a release that changes it or its Pods. No manifest need show where a
+//! process listens, so any such change can close a port.
 //!
 //! | before | after | result |
 //! |---|---|---|
 //! | accepted | accepted | the port works |
 //! | accepted | refused, twice in a row | the release fails |
-//! | accepted | refused, and a NetworkPolicy may select the Pods | no evidence, because some plugins refuse what they deny |
+//! | accepted | refused, and a NetworkPolicy may keep the spoke out | no evidence, because some plugins refuse what they deny |
 //! | accepted | no reply | no evidence |
 //! | anything else | not tried | no evidence |
 //!
@@ -17,7 +18,6 @@ use proto_model::{GroupKind, Identity, ObjectProblem, ProblemReason};
 
 use super::bundle::endpoints::list_endpoints;
 use super::bundle_state::{Bundle, Bundles};
-use super::object_state::ObjectState;
 use super::release::EndpointCheck;
 use super::request::into_failure;
 use super::{exposure, foreign_services};
@@ -33,8 +33,10 @@ pub(super) struct PortChecks(BTreeMap<Identity, Check>);
 #[derive(Debug)]
 struct Check {
     reads: EndpointCheck,
-    /// The last endpoints, if all their ports accepted. They are not tried again.
+    /// The last endpoints, if each port that counts has accepted. They are not tried again.
     working: Vec<Endpoint>,
+    /// The numbers at which the last connections were accepted.
+    accepting: BTreeSet<u16>,
     refused: Option<SocketAddr>,
     /// Its new Pods count as ready before they listen.
     may_be_starting: bool,
@@ -62,15 +64,15 @@ impl PortChecks {
 
     /// Whether each port of the Service has accepted a connection at this number.
     pub(super) fn has_proved(&self, service: &Identity, numbers: impl IntoIterator<Item = u16>) -> bool {
-        let Some(check) = self.0.get(service).filter(|check| !check.working.is_empty()) else { return false };
-        numbers.into_iter().all(|number| check.working.iter().any(|endpoint| endpoint.address.port() == number))
+        let Some(check) = self.0.get(service).filter(|check| !check.accepting.is_empty()) else { return false };
+        numbers.into_iter().all(|number| check.accepting.contains(&number))
     }
 
     pub(super) fn problems(&self) -> impl Iterator<Item = ObjectProblem> {
         self.0.iter().filter_map(|(identity, check)| {
             let message = format!(
-                "answered before the release, and its Pods now refuse connections to port {}; set its targetPort to the \
-                 port on which they listen",
+                "answered before the release, and its Pods now refuse connections to port {}; check its selector and \
+                 targetPort, and the port on which they listen",
                 check.refused?.port()
             );
             let problem = report::problem(identity, false, &message).with_reason(ProblemReason::NoEndpoints);
@@ -98,7 +100,14 @@ pub(super) fn due(bundles: &mut Bundles, name: &str, now: u64) -> Vec<Identity> 
     let mut due = Vec::new();
     for identity in wanted {
         let reads = EndpointCheck::new(&bundle.release.state, now);
-        let first = Check { reads, working: Vec::new(), refused: None, may_be_starting: false, awaits_update: false };
+        let first = Check {
+            reads,
+            working: Vec::new(),
+            accepting: BTreeSet::new(),
+            refused: None,
+            may_be_starting: false,
+            awaits_update: false,
+        };
         let check = checks.entry(identity.clone()).or_insert(first);
         if std::mem::replace(&mut check.awaits_update, !may_start) {
             check.reads.due_at = check.reads.due_at.and(Some(now + limits::ENDPOINTS_SETTLE_MILLIS));
@@ -113,22 +122,26 @@ pub(super) fn due(bundles: &mut Bundles, name: &str, now: u64) -> Vec<Identity> 
     due
 }
 
-fn gets_new_ports(object: &ObjectState) -> bool {
-    let both = object.target.as_ref().zip(object.live());
-    !object.is_applied() && both.is_some_and(|(target, live)| target.ports != live.ports)
-}
-
-/// The Services, in any bundle, whose ports or Pods' ports the release is about to change.
+/// The Services, in any bundle, that the release is about to change, or whose Pods it is about to replace.
 fn at_risk(bundles: &Bundles, bundle: &Bundle) -> BTreeSet<Identity> {
     let mut found = BTreeSet::new();
-    for (identity, object) in bundle.targets().filter(|(_, object)| gets_new_ports(object)) {
+    let changing = bundle.objects.iter().filter(|(_, object)| object.target.is_none() || !object.is_applied());
+    for (identity, object) in changing.filter(|(_, object)| object.exists()) {
         if exposure::service_of(object).is_some() {
             found.insert(identity.clone());
-        } else if let Some(workload) = object.judged().lasting_workload() {
-            let services = bundles.values().flat_map(|owner| exposure::services(owner, &identity.namespace));
-            let selecting = services.filter(|(_, service)| service.selects(&workload.template.labels));
-            found.extend(selecting.map(|(identity, _)| identity.clone()));
+            continue;
         }
+        let workload = object.judged().lasting_workload();
+        if workload.is_none() && object.live().is_none_or(|live| live.owner.is_none()) {
+            continue;
+        }
+        let may_select_its_pods = |service: &Service| match workload {
+            Some(workload) => service.selects(&workload.template.labels),
+            None => exposure::selected(bundles, &identity.namespace, service).next().is_none(),
+        };
+        let services = bundles.values().flat_map(|owner| exposure::services(owner, &identity.namespace));
+        let selecting = services.filter(|(_, service)| may_select_its_pods(service));
+        found.extend(selecting.map(|(identity, _)| identity.clone()));
     }
     found
 }
@@ -165,12 +178,9 @@ pub(super) fn on_response(
         (PortStep::Connect(endpoints), Outcome::Connected(replies)) => {
             let ports = Replies { endpoints: &endpoints, replies: &replies };
             if release.state.needs_baseline {
-                record(&mut release.state.open_ports, identity, ports.with(Reply::Accepted));
-            } else if let Some(address) = ports.newly_refused(&release.state.open_ports, identity) {
-                check.working.clear();
+                record(&mut release.state.open_ports, identity, ports.all_with(Reply::Accepted));
+            } else if let Some(address) = check.on_replies(&ports, &release.state.open_ports, identity) {
                 return Some((PortStep::ListPolicies(address), list_policies(&identity.namespace)));
-            } else {
-                check.working = if ports.all_accept() { endpoints } else { Vec::new() };
             }
             None
         }
@@ -192,6 +202,20 @@ pub(super) fn on_response(
 }
 
 impl Check {
+    /// Returns an endpoint of a port that counts and refuses. A port is known by its name, so if none of the open ones has kept
+    /// its name, all count.
+    fn on_replies(&mut self, ports: &Replies<'_>, before: &[OpenPorts], service: &Identity) -> Option<SocketAddr> {
+        let were_open = &before.iter().find(|before| before.service == *service)?.names;
+        let are_renamed = ports.endpoints.iter().all(|endpoint| !were_open.contains(&endpoint.port_name));
+        let mut counting =
+            ports.endpoints.iter().filter(|endpoint| are_renamed || were_open.contains(&endpoint.port_name));
+        self.accepting = ports.with(Reply::Accepted).map(|endpoint| endpoint.address.port()).collect();
+        let all_accept = counting.clone().all(|endpoint| self.accepting.contains(&endpoint.address.port()));
+        self.working = if all_accept { ports.endpoints.to_vec() } else { Vec::new() };
+        let refusing = ports.all_with(Reply::Refused);
+        counting.find(|endpoint| refusing.contains(endpoint.port_name.as_str())).map(|endpoint| endpoint.address)
+    }
+
     fn conclude(&mut self, refused: Option<SocketAddr>, now: u64) {
         if refused.is_some() && !self.reads.is_suspect {
             self.reads.due_at = Some(now + limits::ENDPOINTS_SETTLE_MILLIS);
@@ -205,7 +229,8 @@ impl Check {
 }
 
 fn may_be_starting(bundle: &Bundle, identity: &Identity, service: &Service) -> bool {
-    let mut objects = bundle.targets().filter(|(other, _)| other.namespace == identity.namespace);
+    let all = bundle.targets().flat_map(|(other, object)| object.owned().chain([(other, object)]));
+    let mut objects = all.filter(|(other, _)| other.namespace == identity.namespace);
     objects.any(|(_, object)| {
         let selected = object.workload().filter(|workload| service.selects(&workload.template.labels));
         selected.is_some_and(|workload| !workload.has_readiness_probe) && object.judged().has_new_template()
@@ -232,25 +257,22 @@ struct Replies<'a> {
 }
 
 impl Replies<'_> {
-    /// The names of the ports at which any endpoint gave this reply.
-    fn with(&self, wanted: Reply) -> BTreeSet<&str> {
-        let matching = self.endpoints.iter().zip(self.replies).filter(|(_, reply)| **reply == wanted);
-        matching.map(|(endpoint, _)| endpoint.port_name.as_str()).collect()
+    fn with(&self, wanted: Reply) -> impl Iterator<Item = &Endpoint> {
+        self.endpoints
+            .iter()
+            .zip(self.replies)
+            .filter(move |(_, reply)| **reply == wanted)
+            .map(|(endpoint, _)| endpoint)
     }
 
-    fn all_accept(&self) -> bool {
-        let accepted = self.with(Reply::Accepted);
-        self.endpoints.iter().all(|endpoint| accepted.contains(endpoint.port_name.as_str()))
-    }
-
-    /// A port is known by its name. If none of the open ones has kept its name, one of the others must accept.
-    fn newly_refused(&self, before: &[OpenPorts], service: &Identity) -> Option<SocketAddr> {
-        let were_open = &before.iter().find(|before| before.service == *service)?.names;
-        let accepted = self.with(Reply::Accepted);
-        let refused = &self.with(Reply::Refused) - &accepted;
-        let are_renamed = self.endpoints.iter().all(|endpoint| !were_open.contains(&endpoint.port_name));
-        let counts = |name: &String| were_open.contains(name) || are_renamed && accepted.is_empty();
-        let mut closed = self.endpoints.iter().filter(|endpoint| refused.contains(endpoint.port_name.as_str()));
-        closed.find(|endpoint| counts(&endpoint.port_name)).map(|endpoint| endpoint.address)
+    /// The names of the ports at which every endpoint gave this reply. In some groups of Pods, only the leader listens.
+    fn all_with(&self, wanted: Reply) -> BTreeSet<&str> {
+        let mut names: BTreeSet<&str> = self.with(wanted).map(|endpoint| endpoint.port_name.as_str()).collect();
+        for (endpoint, reply) in self.endpoints.iter().zip(self.replies) {
+            if *reply != wanted {
+                names.remove(endpoint.port_name.as_str());
+            }
+        }
+        names
     }
 }

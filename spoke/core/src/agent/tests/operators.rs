@@ -342,3 +342,44 @@ fn pods_of_a_fenced_database_do_not_count() {
         assert_eq!(shop.world.report(SHOP).is_passing(), passes, "{fenced}");
     }
 }
+
+/// As LeaderWorkerSet does it: the workers belong to the leader's Pod, and are replaced with it.
+fn start_workers<'a>(shop: &'a mut Shop, version: u32, containers: &[Json]) -> &'a mut Shop {
+    let mut workers = of_kind("StatefulSet", deployment("workers", version));
+    workers["metadata"]["ownerReferences"] = shop.reference("leader-0");
+    let uid = format!("workers{}", shop.now());
+    shop.put_workload(workers, containers).world.object_mut("workers").manifest["metadata"]["uid"] = uid.clone().into();
+    for stored in shop.world.objects.values_mut() {
+        if stored.manifest["metadata"]["ownerReferences"][0]["uid"] == "workers" {
+            stored.manifest["metadata"]["ownerReferences"][0]["uid"] = uid.clone().into();
+        }
+    }
+    shop
+}
+
+fn with_group() -> Shop {
+    let mut shop = Shop::new(&cache(1));
+    shop.operate(of_kind("StatefulSet", deployment("leader", 1)), &[ready()]);
+    shop.world.object_mut("leader-0").manifest["metadata"]["ownerReferences"] =
+        json!([{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "leader", "uid": "leader"}]);
+    start_workers(&mut shop, 1, &[ready()]).after(60);
+    shop
+}
+
+#[test]
+fn workload_of_a_workloads_pod_counts() {
+    let mut shop = with_group();
+    let crashing = crash_loop(3, shop.release(&cache(2)).after(1).now());
+    start_workers(&mut shop, 2, &[crashing]).after(30).is_crashing("Pod workers-0");
+}
+
+#[test]
+fn workload_that_keeps_being_replaced_is_a_crash_loop() {
+    let mut shop = with_group();
+    // The update itself replaces it, even with the same template.
+    start_workers(shop.release(&cache(2)).after(1), 1, &[ready()]).after(50).is(Passing, "");
+    start_workers(&mut shop, 1, &[ready()]).after(50).is(Pending, "has replaced its StatefulSet workers");
+    start_workers(&mut shop, 1, &[ready()]).after(50).is_crashing("has replaced its StatefulSet workers");
+    shop.after(400).is(Passing, "");
+    start_workers(&mut shop, 1, &[ready()]).after(50).is(Passing, "");
+}

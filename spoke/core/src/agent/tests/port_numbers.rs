@@ -5,7 +5,7 @@ use proto_model::verdict::Rollback;
 use proto_model::verdict::Verdict::{Failing, Passing};
 use serde_json::{Value as Json, json};
 
-use super::fake::failure;
+use super::fake::{config, failure};
 use super::shop::{SHOP, Shop, deployment, ready, service};
 use crate::port::{Reason, Reply};
 
@@ -107,13 +107,13 @@ fn port_that_answers_needs_no_declaration() {
 #[test]
 fn pods_that_move_away_from_their_service_fail_in_any_bundle() {
     for is_own_service in [true, false] {
-        let objects = |version, port| [web(version, [port, 0])].into_iter().chain(is_own_service.then(|| front(8080)));
-        let mut shop = Shop::new(&Vec::from_iter(objects(1, 8080)));
+        let objects = |version| [web(version, [0, 0])].into_iter().chain(is_own_service.then(|| front(8080)));
+        let mut shop = Shop::new(&Vec::from_iter(objects(1)));
         if !is_own_service {
             shop.add_neighbour(&[front(8080)], false);
         }
         shop.serves(&[("http", 8080)]).world.reply = only::<8080>;
-        shop.release(&Vec::from_iter(objects(2, 9090))).world.reply = only::<9090>;
+        shop.release(&Vec::from_iter(objects(2))).world.reply = only::<9090>;
         shop.pods("web", &[ready()]).after(30).is(Failing, REFUSED);
         assert!(!shop.world.report(SHOP).has_crashing_update(), "without a probe, the Pods may still be starting");
     }
@@ -123,7 +123,11 @@ fn pods_that_move_away_from_their_service_fail_in_any_bundle() {
 fn renamed_port_must_answer_too() {
     let mut renamed = front(8081);
     renamed["spec"]["ports"][0]["name"] = "web".into();
-    listening().release(&[web(1, [0, 0]), renamed]).serves(&[("web", 8081)]).after(30).is(Failing, REFUSED);
+    listening()
+        .release(&[web(1, [0, 0]), renamed])
+        .serves(&[("web", 8081), ("metrics", 8080)])
+        .after(30)
+        .is(Failing, REFUSED);
 }
 
 #[test]
@@ -151,6 +155,15 @@ fn network_policy_that_may_keep_the_spoke_out_is_no_evidence() {
         shop.is(verdict, text);
     }
 
+    for (rule, verdict) in [(json!({}), Failing), (json!({"from": [{"podSelector": {}}]}), Passing)] {
+        let mut with_rule = policy("web");
+        with_rule["spec"]["ingress"] = json!([rule]);
+        let mut shop = listening();
+        shop.world.put(with_rule);
+        release(&mut shop, &moved, 8081);
+        shop.is(verdict, "");
+    }
+
     let mut shop = listening();
     shop.world.failures.insert("list NetworkPolicy".into(), failure(Reason::Forbidden, "forbidden"));
     release(&mut shop, &moved, 8081);
@@ -163,13 +176,11 @@ fn network_policy_that_may_keep_the_spoke_out_is_no_evidence() {
 }
 
 #[test]
-fn only_a_rollout_that_changes_a_port_causes_connections() {
+fn only_a_rollout_that_changes_a_service_or_its_pods_causes_connections() {
     let mut shop = listening();
-    let mut labelled = front(8080);
-    labelled["metadata"]["labels"] = json!({"version": "2"});
-    release(&mut shop, &[web(2, [0, 0]), labelled], 8080);
+    shop.release(&[web(1, [0, 0]), front(8080), config("settings", "1")]).after(30);
     assert_eq!(connections(shop.is(Passing, "").end_rollout()), 0);
-    release(&mut shop, &[web(3, [8080, 0]), front(8080)], 8080);
+    release(&mut shop, &[web(2, [0, 0]), front(8080), config("settings", "1")], 8080);
     assert_eq!(connections(shop.is(Passing, "").end_rollout().after(5)), 2);
     assert_eq!(shop.after(3_600).world.log(), [""; 0]);
 }
@@ -193,4 +204,18 @@ fn wrong_number_fails_until_it_is_corrected_or_rolled_back() {
         shop.assign(&[web(2, pod), front(8080)], Permit::default(), is_rollback.then(Rollback::default));
         shop.serves(&[("http", 8080)]).after(30).is(Passing, "");
     }
+}
+
+#[test]
+fn pods_of_a_custom_resource_that_move_away_from_their_service_fail() {
+    let objects = |version: u32| {
+        let metadata = json!({"name": "main", "namespace": "shop"});
+        let spec = json!({"version": version});
+        [json!({"apiVersion": "example.com/v1", "kind": "Cache", "metadata": metadata, "spec": spec}), front(8080)]
+    };
+    let mut shop = Shop::new(&objects(1));
+    shop.serves(&[("http", 8080)]).world.reply = only::<8080>;
+    shop.release(&objects(2)).after(30).is(Passing, "").end_rollout();
+    shop.release(&objects(3)).world.reply = only::<8000>;
+    shop.after(30).is(Failing, REFUSED);
 }

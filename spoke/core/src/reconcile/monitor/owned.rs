@@ -160,6 +160,7 @@ impl Monitor<'_> {
             }
             if !is_bystander {
                 baseline.unchecked = if was_applied { unchecked(&scan.forbidden, &found, baseline) } else { None };
+                owned.recreations.on_scan(&found.workloads, was_applied, self.now);
                 readiness.job_note.clone_from(&owned.jobs.events.note);
             }
             owned.on_workloads(found.workloads, baseline);

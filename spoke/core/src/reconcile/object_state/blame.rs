@@ -17,6 +17,7 @@ impl Judgement<'_> {
         let is_known = is_canary
             || [self, self.culprit()].into_iter().any(|object| object.keeps_crashing() || object.is_outage())
             || self.object.readiness.loss.is_some()
+            || self.recreations().is_some_and(|recreations| recreations.is_crash_loop())
             || self.job_check().is_some_and(|check| check.keeps_failing());
         is_known && self.standing() == Standing::Fails
     }

@@ -75,7 +75,7 @@ pub(crate) enum Loss {
 impl<'a> Judgement<'a> {
     /// A problem that the object's status does not show.
     pub(super) fn hidden_problem(self) -> Option<(Health, ProblemReason, &'a str)> {
-        if let Some(problem) = self.job_problem() {
+        if let Some(problem) = self.job_problem().or_else(|| self.recreations()?.problem()) {
             return Some(problem);
         }
         if self.is_held_by_pause() {
