@@ -9,7 +9,7 @@ use tests_sim::guarantees::command::Verb;
 use tests_sim::guarantees::event::Event;
 use tests_sim::guarantees::git::{App, Env, Quality};
 use tests_sim::guarantees::setup::{Dependency, Layout, Setup};
-use tests_sim::team::{Action, Edit, Month, Place, Played, report, shrink};
+use tests_sim::team::{Action, Edit, Month, Place, Play, Played, report, shrink};
 
 fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()

@@ -5,7 +5,7 @@ use tests_sim::guarantees::command::Verb;
 use tests_sim::guarantees::event::Event;
 use tests_sim::guarantees::git::{App, Env, Image, Labels, Quality, REMOTE_STORE, Scope};
 use tests_sim::guarantees::setup::{DAY_MILLIS, Layout, Setup};
-use tests_sim::team::{Action, Edit, Month, Place};
+use tests_sim::team::{Action, Edit, Month, Place, Play};
 
 const GOOD: Action = release(Quality::Good);
 const ABORT: Action = steer(Verb::Abort);

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use tests_sim::recording::{self, RECORD_COMMAND};
-use tests_sim::team::{Month, report, shrink};
+use tests_sim::team::{Month, Play, report, shrink};
 use tests_sim::{SavedMonth, SavedSeed, Settings, saved_month_name};
 
 /// The first rule that a run broke.

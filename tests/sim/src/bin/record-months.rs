@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{fs, io, thread};
 
 use tests_sim::recording::{self, RECORDED_SEEDS};
-use tests_sim::team::Month;
+use tests_sim::team::{Month, Play};
 use tests_sim::{SavedMonth, saved_month_name};
 
 fn record(name: &str, month: &Month, folder: Option<&Path>) -> io::Result<String> {

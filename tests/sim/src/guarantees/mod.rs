@@ -7,10 +7,8 @@
 //! therefore objects only if no such commit satisfies it.
 
 mod attention;
-pub mod command;
 pub mod event;
 mod gates;
-pub mod git;
 mod holds;
 mod isolation;
 mod lapse;
@@ -18,11 +16,12 @@ mod linked;
 mod past;
 mod proof;
 mod rollback;
-pub mod setup;
 #[cfg(test)]
 mod tests;
 mod views;
 mod withdrawn;
+
+pub use tests_months::{command, git, setup};
 
 use std::collections::BTreeSet;
 

@@ -6,8 +6,8 @@ use proto_model::annotations::{Prune, Replace};
 use proto_model::variant::Adopt;
 
 use super::{Bundle, Content, Item, ItemKind, Key, Labels, Repo, policy};
+use crate::Rng;
 use crate::counts::{Counts, Event};
-use crate::rng::Rng;
 
 const BUNDLES_MAX: u64 = 5;
 const ITEMS_MAX: usize = 9;

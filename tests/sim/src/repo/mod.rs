@@ -21,8 +21,8 @@ use proto_model::{Digest, ObjectPolicy, Settings, Value, Variables};
 use roaring::RoaringBitmap;
 use serde_json::Value as Json;
 
+use crate::Rng;
 use crate::bodies::Bodies;
-use crate::rng::Rng;
 pub(crate) use cut_offs::DENY;
 use item::KEPT_NAMESPACE;
 pub(crate) use item::{CONTENT_MARKER, Item, ItemKind, Key, SECRET_MARKER};

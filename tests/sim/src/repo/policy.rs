@@ -6,7 +6,7 @@ use hub_desired::source::catalog::spec::{Approval, Offline, OnFailure, RolloutPo
 use hub_desired::source::catalog::{Amount, DurationSpec, GuardSpec};
 use hub_desired::source::selector::Selector;
 
-use crate::rng::Rng;
+use crate::Rng;
 
 /// A random policy, or none.
 pub(super) fn random(rng: &mut Rng) -> Option<Arc<RolloutPolicySpec>> {

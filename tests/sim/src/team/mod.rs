@@ -1,40 +1,22 @@
 //! Plays an ordinary team's month against the real hub and spoke cores, for the [checker](crate::guarantees) and the
 //! [invariants](crate::invariants).
 //!
-//! A [`Month`] is a setup and a list of [`Action`]s. Any part of the list is a valid month too, which is what lets
-//! [`shrink`] work. A new action needs a variant, an arm in `Player::act`, and a row in the generator's table.
+//! The months come from [`tests_months`]. A new action needs an arm in `Player::act`.
 
-mod action;
 pub mod advice;
 pub mod files;
-mod generator;
 mod player;
 mod report;
-mod shrink;
 
-pub use action::{Action, Edit, Place};
-pub use player::first_tree;
 pub use report::report;
-pub use shrink::shrink;
+pub(crate) use tests_months::CLUSTERS;
+pub use tests_months::{Action, Edit, Month, Place, first_tree, shrink};
 
 use std::collections::BTreeSet;
 
 use crate::exemptions::Exemption;
 use crate::guarantees::event::Record;
-use crate::guarantees::git::Cluster;
-use crate::guarantees::setup::Setup;
 use crate::guarantees::{self, Breach};
-
-/// The first [`FIRST_CLUSTERS`] exist from the start.
-pub(crate) const CLUSTERS: [Cluster; 7] = ["dev", "stg", "store1", "store2", "store3", "store4", "store5"];
-const FIRST_CLUSTERS: usize = 5;
-
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[serde(bound(deserialize = "'de: 'static"))]
-pub struct Month {
-    pub setup: Setup,
-    pub actions: Vec<Action>,
-}
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Played {
@@ -48,10 +30,14 @@ pub struct Played {
     pub assignments: String,
 }
 
-impl Month {
+pub trait Play {
     /// Deploys a first release, plays the actions, and follows Drover's advice until the fleet runs what Git says.
     #[must_use]
-    pub fn play(&self) -> Played {
+    fn play(&self) -> Played;
+}
+
+impl Play for Month {
+    fn play(&self) -> Played {
         let mut player = player::Player::start(self.setup);
         self.actions.iter().for_each(|action| player.play(*action));
         player.finish();

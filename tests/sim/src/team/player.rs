@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::{Action, CLUSTERS, Edit, advice};
+use super::{Action, CLUSTERS, Edit, advice, first_tree};
 use crate::guarantees::command::{Command, Verb};
 use crate::guarantees::event::{Event, RolloutRow, Views};
 use crate::guarantees::git::{Cluster, Commit, EXTRAS, Env, Labels, Quality, Tree};
@@ -27,20 +27,6 @@ pub(super) struct Player {
     head: Rc<Commit>,
     joined: BTreeSet<Cluster>,
     views: Rc<Views>,
-}
-
-#[must_use]
-pub fn first_tree(setup: &Setup) -> Tree {
-    let labels = [
-        Labels { env: Env::Dev, ..Labels::STORE },
-        Labels { env: Env::Staging, ..Labels::STORE },
-        Labels { is_canary: true, ..Labels::STORE },
-        Labels::STORE,
-        Labels { region: "us", ..Labels::STORE },
-    ];
-    let mut tree = Tree { clusters: CLUSTERS.into_iter().zip(labels).collect(), ..Tree::default() };
-    tree.apps[0].has_config_map = setup.db.is_some();
-    tree
 }
 
 /// The team first approves, ends its own holds and waits, so that it gives any other command only if the fleet needs it.

@@ -34,6 +34,7 @@ use proto_model::{Digest, Identity, Report, limits};
 use spoke_core::port::{Kind, Op, Outcome, Write};
 use spoke_memory::State;
 
+use crate::Rng;
 use crate::bodies::Bodies;
 use crate::bug::Bug;
 use crate::counts::Counts;
@@ -42,7 +43,6 @@ use crate::history::History;
 use crate::invariants::{self, Context, Invariant, Occurrence, Violation};
 use crate::queue::Queue;
 use crate::repo::Repo;
-use crate::rng::Rng;
 use crate::trace::Trace;
 pub(crate) use external_edits::MANUAL_VALUE;
 

@@ -2,11 +2,11 @@
 //!
 //! Each seed has its own subset of the episodes, and its own weights. A rare combination is then common in some months.
 
-use super::{Action, CLUSTERS, Edit, FIRST_CLUSTERS, Month, Place};
-use crate::guarantees::command::Verb;
-use crate::guarantees::git::{App, Cluster, Env, Image, Labels, Quality, Scope};
-use crate::guarantees::setup::{Dependency, Layout, Setup};
+use crate::command::Verb;
+use crate::git::{App, Cluster, Env, Image, Labels, Quality, Scope};
 use crate::rng::Rng;
+use crate::setup::{Dependency, Layout, Setup};
+use crate::{Action, CLUSTERS, Edit, FIRST_CLUSTERS, Month, Place};
 
 struct Episode {
     weight: usize,
@@ -75,6 +75,8 @@ impl Month {
         if generator.rng.chance(250) {
             generator.late_failure();
         }
+        // Drawn last, so that it does not affect the rest of a seed's month.
+        setup.is_one_application = setup.db == Some(setup.web) && generator.rng.chance(400);
         Self { setup, actions: generator.actions }
     }
 }
@@ -107,6 +109,7 @@ fn setup(rng: &mut Rng) -> Setup {
         depends_only_in_eu: false,
         web_needs_db: false,
         watches_all: false,
+        is_one_application: false,
         runs_in_real_time: false,
     };
     if db == Some(web) && setup.dependency.is_none() && rng.chance(750) {

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::guarantees::command::Verb;
-use crate::guarantees::git::{App, Cluster, Content, Env, Freeze, Image, Labels, Quality, Scope, Tag, Tree};
-use crate::guarantees::setup::{Layout, Setup};
+use crate::command::Verb;
+use crate::git::{App, Cluster, Content, Env, Freeze, Image, Labels, Quality, Scope, Tag, Tree};
+use crate::setup::{Layout, Setup};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
@@ -88,7 +88,7 @@ pub enum Edit {
     /// Declares a cluster, which then joins.
     AddCluster(Cluster, Labels),
     SetEnv(Cluster, Env),
-    SetRegion(Cluster, crate::guarantees::git::Region),
+    SetRegion(Cluster, crate::git::Region),
     ToggleCanary(Cluster),
     FreezeForSecs(Scope, u64),
     RemoveFreeze,

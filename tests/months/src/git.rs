@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::setup::Bundle;
+use crate::setup::Bundle;
 
 pub type Cluster = &'static str;
 pub type Region = &'static str;

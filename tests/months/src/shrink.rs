@@ -1,9 +1,10 @@
 //! Reduces a month to the few actions that break a rule.
 
-use super::Month;
-use crate::guarantees::setup::Setup;
+use crate::Month;
+use crate::setup::Setup;
 
-const SIMPLIFICATIONS: [fn(Setup) -> Setup; 19] = [
+const SIMPLIFICATIONS: [fn(Setup) -> Setup; 20] = [
+    |setup| Setup { is_one_application: false, ..setup },
     |setup| Setup { prepulls: false, ..setup },
     |setup| Setup { covers_regions: false, ..setup },
     |setup| Setup { groups_by_region: false, ..setup },

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::git::{App, Cluster, Env, Labels, Quality, Revision};
+use crate::git::{App, Cluster, Env, Labels, Quality, Revision};
 
 pub const SOAK_MILLIS: u64 = 20_000;
 pub const DEADLINE_MILLIS: u64 = 40_000;
@@ -54,6 +54,9 @@ pub struct Setup {
     pub web_needs_db: bool,
     /// `watch: all`.
     pub watches_all: bool,
+    /// Whether `web` and `db` declare the same `application`. Only the model of the release rules reads it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_one_application: bool,
     /// Whether real processes play the history, with short soaks.
     pub runs_in_real_time: bool,
 }

@@ -1,0 +1,16 @@
+//! A model of the release rules in `rules.md`, and the means to test it. `README.md` has the commands.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | [`rules`] | The model |
+//! | [`world`] | Clusters, flawed releases and a team around the model |
+//! | [`guarantees`] | Judges what happens in that world, without reading the model's state |
+//! | [`month`], [`search`], [`script`] | Drive the world: generated months, every short history, and written cases |
+
+pub mod guarantees;
+pub mod month;
+pub mod rules;
+pub mod script;
+pub mod search;
+pub mod switches;
+pub mod world;

@@ -1,0 +1,131 @@
+//! Rule 8: a release fails only where nothing else can be the cause.
+
+use super::turn::Turn;
+use super::{App, Cluster, Hub, Metrics, Rule, Stage, Verdict};
+
+impl Hub {
+    pub fn report(&mut self, id: usize, cluster: Cluster, verdict: Verdict, metrics: Metrics) {
+        if let Some(trial) = &mut self.apps[id].deployments[cluster].trial {
+            trial.verdict = verdict;
+            trial.metrics = metrics;
+        }
+    }
+
+    /// Counts time for the trials of connected clusters. A count stops at the longest time that a rule asks for.
+    pub fn elapse(&mut self, secs: u32) {
+        for id in 0..self.apps.len() {
+            for cluster in 0..self.sites.len() {
+                let app = &self.apps[id];
+                let Some(mut trial) = app.deployments[cluster].trial else { continue };
+                let Some(turn) = self.judge_of(app, cluster) else { continue };
+                let secs = if self.sites[cluster].is_online { secs } else { 0 };
+                let turns = self.turns(app, turn.release).chain(self.turns(app, app.newest()));
+                let longest_secs = turns.map(Turn::own_soak_secs).max().unwrap_or(0);
+                if trial.verdict != Verdict::Passing || self.is_in_doubt(app, cluster) {
+                    trial.passing_secs = 0;
+                } else if turn.is_on_course(cluster) {
+                    trial.passing_secs = longest_secs.min(trial.passing_secs + secs);
+                }
+                let blamed_secs = turn.wave().grace_secs.min(trial.blamed_secs + secs);
+                trial.blamed_secs = if self.is_blamed(app, cluster) { blamed_secs } else { 0 };
+                self.apps[id].deployments[cluster].trial = Some(trial);
+            }
+        }
+    }
+
+    /// The wave whose settings judge a cluster's trial: that of the newest release to have reached it with this content.
+    pub(super) fn judge_of<'a>(&'a self, app: &'a App, cluster: Cluster) -> Option<Turn<'a>> {
+        let deployment = &app.deployments[cluster];
+        let releases = app.live().iter().rev().filter(|release| release.contents[cluster] == deployment.content());
+        let reached = releases.filter_map(|release| self.turn_of(app, release, cluster)).find(|turn| turn.has_begun());
+        let own = deployment.release().map_or(app.newest(), |number| &app.releases[number]);
+        reached.or_else(|| self.turn_of(app, own, cluster))
+    }
+
+    pub(super) fn judge_trials(&mut self, id: usize) {
+        for cluster in 0..self.sites.len() {
+            let app = &self.apps[id];
+            let Some(mut trial) = app.deployments[cluster].trial else { continue };
+            let Some(turn) = self.judge_of(app, cluster) else { continue };
+            let is_clean = trial.verdict == Verdict::Passing && turn.is_on_course(cluster);
+            let passes = !trial.has_passed && is_clean && trial.passing_secs >= turn.soak_secs(cluster);
+            let is_convicted = trial.blamed_secs >= turn.wave().grace_secs && self.is_blamed(app, cluster);
+            let App { deployments, proven, .. } = &mut self.apps[id];
+            let deployment = &mut deployments[cluster];
+            let is_way_back = trial.version.release.is_none() && is_clean;
+            if (passes || is_way_back) && deployment.worked.last() != Some(&trial.version) {
+                deployment.worked.push(trial.version);
+            }
+            if passes {
+                trial.has_passed = true;
+                proven.extend(trial.version.content.into_iter().enumerate());
+                deployment.failed.remove(&trial.version.content);
+                deployment.doubted.remove(&trial.version.content);
+                deployment.trouble = None;
+            } else if is_convicted || trial.verdict == Verdict::Undone {
+                trial.has_passed = false;
+                deployment.failed.insert(trial.version.content);
+                deployment.trouble = trial.version.release;
+            }
+            deployment.trial = Some(trial);
+        }
+    }
+
+    /// Whether `app` needs `other` in the same cluster.
+    pub(super) fn needs(&self, app: &App, other: &App) -> bool {
+        app.declaration.dependencies.iter().filter(|dependency| dependency.sites.is_empty()).any(|dependency| {
+            let next = self.apps.iter().find(|next| next.declaration.name == dependency.name);
+            next.is_some_and(|next| next.id == other.id || self.needs(next, other))
+        })
+    }
+
+    pub(super) fn failing(&self, cluster: Cluster) -> impl Iterator<Item = &App> {
+        self.apps.iter().filter(move |app| app.deployments[cluster].verdict() == Some(Verdict::Failing))
+    }
+
+    /// The applications that can be why `broken` fails. A running trial is a suspect, and so is a dependency that does
+    /// not work. Without those, a release that has passed here is one until it has finished its stage.
+    fn suspects(&self, broken: &App, cluster: Cluster) -> Vec<usize> {
+        let mut running = Vec::new();
+        let mut recent = Vec::new();
+        for app in &self.apps {
+            let deployment = &app.deployments[cluster];
+            let (Some(trial), Some(stage)) = (deployment.trial, deployment.stage) else { continue };
+            let is_needed = self.needs(broken, app);
+            let is_neighbour = self.follows(Rule::Suspects) && (is_needed || app.declaration.watches_all);
+            if app.id != broken.id && !is_neighbour {
+                continue;
+            }
+            if !trial.has_passed || is_needed && trial.verdict != Verdict::Passing {
+                running.push(app.id);
+            } else if trial.version.release.is_some_and(|number| !app.has_finished(number, stage)) {
+                recent.push(app.id);
+            }
+        }
+        if running.is_empty() { recent } else { running }
+    }
+
+    /// Whether the application fails in this cluster, or may be why another one does.
+    pub(super) fn is_in_doubt(&self, app: &App, cluster: Cluster) -> bool {
+        app.deployments[cluster].verdict() == Some(Verdict::Undone)
+            || self
+                .failing(cluster)
+                .any(|broken| broken.id == app.id || self.suspects(broken, cluster).contains(&app.id))
+    }
+
+    /// Whether an update is the only suspect of its own failure, or of that of a dependent which worked before it.
+    fn is_blamed(&self, app: &App, cluster: Cluster) -> bool {
+        let Some(trial) = app.deployments[cluster].trial else { return false };
+        let is_victim = |broken: &&App| broken.id == app.id || self.needs(broken, app) && !trial.found_damage;
+        let is_update = trial.version.release.is_some() && !trial.is_return;
+        is_update && self.failing(cluster).filter(is_victim).any(|broken| self.suspects(broken, cluster) == [app.id])
+    }
+}
+
+impl App {
+    /// Whether this release or a newer one has finished the stage.
+    #[must_use]
+    pub fn has_finished(&self, number: usize, stage: Stage) -> bool {
+        self.releases[number..].iter().any(|release| release.has_finished(stage) && release.is_open(stage))
+    }
+}

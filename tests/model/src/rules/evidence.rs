@@ -1,0 +1,154 @@
+//! Rules 3 and 4: a wave passes on evidence, and doubt holds.
+
+use super::turn::Turn;
+use super::{Cluster, Content, Field, Hold, Metrics, Rule, Verdict, changes};
+
+const DEFAULT_SOAK_SECS: u32 = 60;
+
+impl Turn<'_> {
+    /// Why the wave has not passed yet.
+    pub(super) fn passing_hold(self) -> Option<Hold> {
+        let is_needed = |cluster: &Cluster| self.is_available(*cluster) || !self.hub.follows(Rule::LeavesAbsent);
+        let mut unfinished = self.members().filter(is_needed).filter(|cluster| !self.is_done(*cluster));
+        if let Some(cluster) = unfinished.find(|cluster| !self.has_failed(*cluster)) {
+            return Some(Hold::Wave(Some(cluster)));
+        }
+        let is_witness = |cluster: &Cluster| self.is_done(*cluster) && self.members().any(|member| member == *cluster);
+        if self.hub.follows(Rule::Witness) && !self.candidates().any(|cluster| is_witness(&cluster)) {
+            let chosen = self.candidates().find(|cluster| self.mark().canaries.contains(cluster));
+            if let Some(cluster) = chosen.or(self.candidates().next()) {
+                return Some(Hold::Wave(Some(cluster)));
+            }
+        }
+        self.earlier_doubt().or_else(|| self.own_doubt()).map(Hold::Doubt)
+    }
+
+    /// Whether the cluster can try the release now.
+    pub(super) fn is_available(self, cluster: Cluster) -> bool {
+        let site = self.hub.sites[cluster];
+        let deployment = self.deployment(cluster);
+        if self.is_in(cluster) {
+            site.is_online && deployment.verdict() != Some(Verdict::NoEvidence)
+        } else {
+            self.absence(cluster).is_none() && deployment.release() < Some(self.release.number)
+        }
+    }
+
+    pub(super) fn has_failed(self, cluster: Cluster) -> bool {
+        self.deployment(cluster).failed.contains(&self.content(cluster))
+    }
+
+    /// Whether the cluster has run the release for the soak.
+    pub(super) fn is_done(self, cluster: Cluster) -> bool {
+        let Some(trial) = self.deployment(cluster).trial else { return self.is_in(cluster) };
+        let has_soaked = trial.verdict == Verdict::Passing && trial.passing_secs >= self.soak_secs(cluster);
+        self.is_in(cluster) && has_soaked && self.is_on_course(cluster)
+    }
+
+    /// Whether nothing speaks against the cluster's trial.
+    pub(super) fn is_on_course(self, cluster: Cluster) -> bool {
+        let Some(trial) = self.deployment(cluster).trial else { return false };
+        let is_measured = trial.verdict == Verdict::Starting || trial.metrics == Metrics::Good;
+        !self.hub.is_in_doubt(self.app, cluster) && (is_measured || !self.is_gated(cluster))
+    }
+
+    /// The waves whose soak and metric gates apply: this one, and for an untried change the earlier ones too.
+    fn standards(self, cluster: Cluster) -> impl Iterator<Item = Self> {
+        let inherits =
+            self.hub.follows(Rule::OneFirst) && self.untried(self.deployment(cluster).content()).next().is_some();
+        let count = if self.stage().is_expedited {
+            0
+        } else if inherits {
+            self.index + 1
+        } else {
+            1
+        };
+        std::iter::once(self).chain(self.earlier()).take(count)
+    }
+
+    pub(super) fn soak_secs(self, cluster: Cluster) -> u32 {
+        let soak = self.standards(cluster).map(Turn::own_soak_secs).max().unwrap_or(0);
+        if self.hub.follows(Rule::Soak) { soak } else { 0 }
+    }
+
+    pub(super) fn own_soak_secs(self) -> u32 {
+        let waves = &self.release.declaration.waves;
+        let is_first = self.index == 0 || waves[self.index - 1].stage != self.wave().stage;
+        self.wave().soak_secs.unwrap_or(if is_first && self.index + 1 < waves.len() { DEFAULT_SOAK_SECS } else { 0 })
+    }
+
+    pub(super) fn is_gated(self, cluster: Cluster) -> bool {
+        self.hub.follows(Rule::MetricGates) && self.standards(cluster).any(|turn| turn.wave().has_metric_gate)
+    }
+
+    /// The fields whose values have passed nowhere.
+    fn untried(self, content: Content) -> impl Iterator<Item = Field> {
+        (0..content.len()).filter(move |field| !self.app.proven.contains(&(*field, content[*field])))
+    }
+
+    /// After the first wave: another cluster of the stage that is already trying one of this cluster's untried changes.
+    pub(super) fn pioneer(self, cluster: Cluster) -> Option<Cluster> {
+        if self.earlier().next().is_none() || self.stage().is_expedited || !self.hub.follows(Rule::OneFirst) {
+            return None;
+        }
+        let content = self.content(cluster);
+        let is_new = |field: &Field| changes(self.deployment(cluster).content(), content).any(|other| other == *field);
+        (0..self.hub.sites.len()).find(|other| {
+            let deployment = self.deployment(*other);
+            let is_peer = deployment.stage == Some(self.wave().stage) && deployment.trial.is_some();
+            let tries = |field: Field| deployment.content()[field] == content[field];
+            is_peer && !self.is_skipped(*other) && self.untried(content).filter(is_new).any(tries)
+        })
+    }
+
+    /// A failing cluster that keeps the release from this wave: in an earlier wave of the stage with any release, or in
+    /// the stage before with this one.
+    pub(super) fn earlier_doubt(self) -> Option<Cluster> {
+        if self.has_passed() || self.stage().is_expedited || !self.hub.follows(Rule::EarlierDoubt) {
+            return None;
+        }
+        let stage = self.wave().stage;
+        self.earlier().take_while(|turn| turn.wave().stage + 1 >= stage).find_map(|turn| {
+            let counts = |cluster: &Cluster| turn.wave().stage == stage || turn.is_in(*cluster);
+            let is_failing =
+                |cluster: &Cluster| counts(cluster) && turn.is_unwell(*cluster) || turn.was_doubted(*cluster);
+            let mut failing = turn.members().filter(is_failing);
+            let slow = turn.members().filter(counts).find(|cluster| turn.is_slow(*cluster));
+            slow.or_else(|| failing.nth(turn.budget()))
+        })
+    }
+
+    /// The cluster is in doubt, or has yet to recover from that.
+    fn is_unwell(self, cluster: Cluster) -> bool {
+        let deployment = self.deployment(cluster);
+        let is_trying = deployment.trial.is_some_and(|trial| !trial.has_passed || trial.verdict == Verdict::Starting);
+        self.hub.is_in_doubt(self.app, cluster) || deployment.trouble.is_some() && is_trying
+    }
+
+    /// Replacing a release does not clear its name.
+    fn was_doubted(self, cluster: Cluster) -> bool {
+        let is_doubted = self.deployment(cluster).doubted.contains(&self.content(cluster));
+        self.has_failed(cluster) || is_doubted && self.hub.follows(Rule::LastingDoubt)
+    }
+
+    pub(super) fn is_slow(self, cluster: Cluster) -> bool {
+        self.deployment(cluster).trial.is_some_and(|trial| trial.metrics == Metrics::Bad) && self.is_gated(cluster)
+    }
+
+    /// One of the wave's troubled clusters, if they exceed the failure budget. They go first, and the others wait.
+    pub(super) fn own_doubt(self) -> Option<Cluster> {
+        if self.stage().is_expedited || !self.hub.follows(Rule::TroubledFirst) {
+            return None;
+        }
+        self.members().filter(|cluster| self.is_troubled(*cluster)).nth(self.budget())
+    }
+
+    /// The cluster is failing, or the last release failed there, and it has yet to show that this one works.
+    pub(super) fn is_troubled(self, cluster: Cluster) -> bool {
+        let deployment = self.deployment(cluster);
+        let has_worked = deployment.worked.iter().any(|version| version.content == self.content(cluster));
+        let had_trouble = deployment.trouble.is_some_and(|number| number <= self.release.number);
+        let is_failing = deployment.release() <= Some(self.release.number) && self.hub.is_in_doubt(self.app, cluster);
+        self.has_failed(cluster) || had_trouble && !has_worked || is_failing && !(has_worked && self.has_passed())
+    }
+}

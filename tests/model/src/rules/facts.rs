@@ -1,0 +1,174 @@
+//! What the hub stores. Everything else is derived from it.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use super::Rule;
+use super::input::{Cluster, Commit, Content, Declaration, FIELDS, Field, Metrics, Site, Stage, Value, Verdict};
+
+/// A release's position in [`App::releases`].
+pub type Number = usize;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Hub {
+    pub switched_off: Option<Rule>,
+    pub head: Rc<Commit>,
+    pub renderer: Value,
+    pub sites: Vec<Site>,
+    pub apps: Vec<App>,
+    /// For each cluster and object, the application that owns it there.
+    pub owners: Vec<[Option<usize>; FIELDS]>,
+    pub awaits_resume: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct App {
+    pub id: usize,
+    pub declaration: Rc<Declaration>,
+    pub has_defect: bool,
+    pub releases: Vec<Release>,
+    /// The releases before this one come from a backup. They are only history.
+    pub first_release: Number,
+    pub stops: Vec<Stop>,
+    pub paused: BTreeSet<Stage>,
+    /// The values that have passed a trial in some cluster.
+    pub proven: BTreeSet<(Field, Value)>,
+    pub deployments: Vec<Deployment>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Release {
+    pub number: Number,
+    pub commit: usize,
+    pub declaration: Rc<Declaration>,
+    pub contents: Vec<Content>,
+    pub waves: Vec<WaveMark>,
+    pub stages: Vec<StageMark>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct WaveMark {
+    pub approvals: usize,
+    pub progress: Progress,
+    /// The clusters that `take` chose.
+    pub canaries: Vec<Cluster>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Progress {
+    #[default]
+    Waiting,
+    Begun {
+        has_overtaken: bool,
+    },
+    Passed,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct StageMark {
+    pub standing: Standing,
+    pub is_hotfix: bool,
+    pub is_expedited: bool,
+    pub passes_freezes: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Standing {
+    #[default]
+    Open,
+    Failed,
+    Aborted,
+    RolledBack,
+}
+
+/// What `release` changed since `base` must not return to `stage` unnoticed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Stop {
+    pub stage: Stage,
+    pub release: Number,
+    pub base: Option<Number>,
+    pub cause: Cause,
+    /// A person has let this release go on, and so all newer ones.
+    pub lifted_from: Option<Number>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Cause {
+    Person,
+    FailedIn(Vec<Cluster>),
+}
+
+/// One application in one cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Deployment {
+    pub stage: Option<Stage>,
+    pub trial: Option<Trial>,
+    /// Oldest first.
+    pub worked: Vec<Version>,
+    pub failed: BTreeSet<Content>,
+    /// The contents that were replaced while in doubt, and have not passed since.
+    pub doubted: BTreeSet<Content>,
+    /// The release that last failed here or was replaced while in doubt, until a trial passes.
+    pub trouble: Option<Number>,
+    pub skipped_through: Option<Number>,
+    pub is_unconfirmed: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Version {
+    /// `None` for content that the cluster brought along, from another stage or from before a restore.
+    pub release: Option<Number>,
+    pub content: Content,
+}
+
+/// What a cluster is told to run, and how that has gone.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Trial {
+    pub version: Version,
+    pub is_return: bool,
+    pub has_passed: bool,
+    /// An application that depends on this one was broken before the trial began.
+    pub found_damage: bool,
+    pub verdict: Verdict,
+    pub metrics: Metrics,
+    pub passing_secs: u32,
+    pub blamed_secs: u32,
+}
+
+impl App {
+    #[must_use]
+    pub fn live(&self) -> &[Release] {
+        &self.releases[self.first_release..]
+    }
+
+    #[must_use]
+    pub fn newest(&self) -> &Release {
+        &self.releases[self.releases.len() - 1]
+    }
+}
+
+impl Release {
+    /// Whether it has passed the last wave of the stage.
+    #[must_use]
+    pub fn has_finished(&self, stage: Stage) -> bool {
+        let last = self.declaration.waves.iter().rposition(|wave| wave.stage == stage);
+        last.is_some_and(|index| self.waves[index].progress == Progress::Passed)
+    }
+}
+
+impl Deployment {
+    #[must_use]
+    pub fn content(&self) -> Content {
+        self.trial.map(|trial| trial.version.content).unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn release(&self) -> Option<Number> {
+        self.trial?.version.release
+    }
+
+    #[must_use]
+    pub fn verdict(&self) -> Option<Verdict> {
+        self.trial.map(|trial| trial.verdict)
+    }
+}

@@ -1,0 +1,133 @@
+//! What the model is told: commits, the state of each site, and reports.
+
+use std::rc::Rc;
+
+pub type Cluster = usize;
+pub type Stage = usize;
+pub type Label = u8;
+/// One object, or one variable. All applications share the numbers, so an object can move between them.
+pub type Field = usize;
+/// 0 means that the field is absent.
+pub type Value = u16;
+
+pub const FIELDS: usize = 8;
+/// The last field holds the version of the hub's renderer.
+pub const RENDERING: Field = FIELDS - 1;
+
+/// What one application gives one cluster.
+pub type Content = [Value; FIELDS];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Commit {
+    pub number: usize,
+    pub ancestors: Vec<usize>,
+    /// The labels of each cluster.
+    pub labels: Vec<Vec<Label>>,
+    pub applications: Vec<Rc<Declaration>>,
+}
+
+/// The bundles that declare one `application`, in all its stages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Declaration {
+    pub name: String,
+    pub replaces: Vec<String>,
+    /// A later setting overrides an earlier one.
+    pub settings: Vec<Setting>,
+    /// The waves of all stages, in order.
+    pub waves: Vec<Wave>,
+    pub dependencies: Vec<Dependency>,
+    /// It has `watch: all`, or changes cluster-scoped objects or `kube-system`.
+    pub watches_all: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Setting {
+    pub field: Field,
+    pub value: Value,
+    pub selector: Vec<Label>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Wave {
+    pub name: &'static str,
+    pub stage: Stage,
+    pub selector: Vec<Label>,
+    pub take: Option<usize>,
+    /// The wave takes one cluster with each of these labels.
+    pub cover: Vec<Label>,
+    pub approvals: usize,
+    pub soak_secs: Option<u32>,
+    pub grace_secs: u32,
+    pub max_concurrent: Option<usize>,
+    pub budget_percent: usize,
+    pub has_metric_gate: bool,
+    pub has_windows: bool,
+    pub rolls_back: bool,
+    pub reverts_at_site: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Dependency {
+    pub name: String,
+    pub selector: Vec<Label>,
+    pub until_current: bool,
+    /// With `sameLabel`, the values of that label. Otherwise the dependency is in the same cluster.
+    pub sites: Vec<Label>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Site {
+    /// Its spoke has joined, and does not only observe.
+    pub is_managed: bool,
+    pub is_online: bool,
+    pub is_suspended: bool,
+    pub is_frozen: bool,
+    pub is_window_open: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Verdict {
+    #[default]
+    Starting,
+    Passing,
+    /// Also for an update that is still starting at its deadline.
+    Failing,
+    NoEvidence,
+    /// The update cut the site off, so its spoke undid it.
+    Undone,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Metrics {
+    #[default]
+    NoData,
+    Good,
+    Bad,
+}
+
+#[must_use]
+pub fn matches(selector: &[Label], labels: &[Label]) -> bool {
+    selector.iter().all(|label| labels.contains(label))
+}
+
+/// The fields in which two contents differ.
+pub fn changes(from: Content, to: Content) -> impl Iterator<Item = Field> {
+    (0..FIELDS).filter(move |field| from[*field] != to[*field])
+}
+
+impl Declaration {
+    #[must_use]
+    pub fn render(&self, labels: &[Label], renderer: Value) -> Content {
+        let mut content = Content::default();
+        for setting in self.settings.iter().filter(|setting| matches(&setting.selector, labels)) {
+            content[setting.field] = setting.value;
+            content[RENDERING] = renderer;
+        }
+        content
+    }
+
+    #[must_use]
+    pub fn declares(&self, field: Field) -> bool {
+        self.settings.iter().any(|setting| setting.field == field)
+    }
+}

@@ -1,0 +1,42 @@
+//! The model of the release rules in `rules.md`. It looks at one cluster at a time, and caches nothing.
+//!
+//! Tell the [`Hub`] about commits, commands, sites, reports and time. Then [`Hub::decide`] says which clusters move, and
+//! [`Hub::explain`] why one waits.
+
+mod blame;
+mod commands;
+mod evidence;
+mod facts;
+mod input;
+mod pipeline;
+mod releases;
+mod stops;
+mod target;
+mod turn;
+
+pub use commands::Command;
+pub use facts::*;
+pub use input::*;
+pub use target::{Hold, Move};
+
+pub use crate::switches::Rule;
+
+impl Hub {
+    /// Applies the rules until nothing more follows from the facts.
+    pub fn decide(&mut self) -> Vec<Move> {
+        let mut moves = Vec::new();
+        self.confirm_adopted();
+        for id in 0..self.apps.len() {
+            self.judge_trials(id);
+            self.fail_releases(id);
+            while self.advance_a_wave(id) {}
+            moves.extend(self.move_clusters(id));
+        }
+        self.assign_owners();
+        moves
+    }
+
+    fn follows(&self, rule: Rule) -> bool {
+        self.switched_off != Some(rule)
+    }
+}

@@ -1,0 +1,173 @@
+//! Rules 1, 9 and 10: commits become releases, Git's head gives names and owners, and a restore adopts.
+
+use std::rc::Rc;
+
+use super::{App, Cluster, Commit, Content, Declaration, Deployment, FIELDS, Hub, RENDERING, Release, Rule};
+use super::{StageMark, Trial, Value, Version, WaveMark, changes, matches};
+
+impl Hub {
+    /// Takes a new head, or the same head with a new renderer.
+    pub fn push(&mut self, head: Rc<Commit>, renderer: Value) {
+        self.head = Rc::clone(&head);
+        self.renderer = renderer;
+        for app in &mut self.apps {
+            app.has_defect = false;
+            app.declaration = Rc::new(Declaration { settings: Vec::new(), ..(*app.declaration).clone() });
+        }
+        for declaration in &head.applications {
+            self.declare(declaration);
+        }
+        for id in 0..self.apps.len() {
+            if !self.apps[id].has_defect {
+                (0..self.sites.len()).for_each(|cluster| self.place(id, cluster));
+                self.release(id);
+            }
+        }
+    }
+
+    fn declare(&mut self, declaration: &Rc<Declaration>) -> usize {
+        let names = |app: &App| {
+            let is_replaced = self.follows(Rule::Renames) && declaration.replaces.contains(&app.declaration.name);
+            app.declaration.name == declaration.name || is_replaced
+        };
+        let is_lost = |app: &App| {
+            let is_gone = self.head.applications.iter().all(|other| other.name != app.declaration.name);
+            let had = |field| app.releases.last().is_some_and(|release| release.declaration.declares(field));
+            is_gone && declaration.settings.iter().any(|setting| had(setting.field))
+        };
+        if let Some(id) = self.apps.iter().position(names) {
+            self.apps[id].declaration = Rc::clone(declaration);
+            id
+        } else if let Some(id) = self.apps.iter().position(is_lost) {
+            self.apps[id].has_defect = true;
+            id
+        } else {
+            let deployments = vec![Deployment::default(); self.sites.len()];
+            self.apps.push(App {
+                id: self.apps.len(),
+                declaration: Rc::clone(declaration),
+                deployments,
+                ..App::default()
+            });
+            self.apps.len() - 1
+        }
+    }
+
+    /// A cluster that enters a stage is new there. The existing releases are rendered for it with today's labels.
+    fn place(&mut self, id: usize, cluster: Cluster) {
+        let app = &mut self.apps[id];
+        let labels = &self.head.labels[cluster];
+        let wave = app.declaration.waves.iter().find(|wave| matches(&wave.selector, labels));
+        let stage = if labels.is_empty() { None } else { wave.map(|wave| wave.stage) };
+        let old = &app.deployments[cluster];
+        if old.stage != stage {
+            let trial = old.trial.map(|trial| adopted(trial.version.content));
+            app.deployments[cluster] =
+                Deployment { stage, trial, is_unconfirmed: old.is_unconfirmed, ..Deployment::default() };
+            for release in &mut app.releases {
+                release.contents[cluster] = release.declaration.render(labels, self.renderer);
+            }
+        }
+    }
+
+    fn release(&mut self, id: usize) {
+        let app = &self.apps[id];
+        let render = |cluster: Cluster| match app.deployments[cluster].stage {
+            Some(_) => app.declaration.render(&self.head.labels[cluster], self.renderer),
+            None => Content::default(),
+        };
+        let contents: Vec<Content> = (0..self.sites.len()).map(render).collect();
+        let is_same = |newest: &Release| match self.follows(Rule::EveryChange) {
+            true => newest.contents == contents,
+            false => newest.declaration.settings == app.declaration.settings,
+        };
+        if app.live().last().is_some_and(|newest| is_same(newest) && self.is_on_branch(newest)) {
+            return;
+        }
+        let waves = &app.declaration.waves;
+        let release = Release {
+            number: app.releases.len(),
+            commit: self.head.number,
+            declaration: Rc::clone(&app.declaration),
+            contents,
+            waves: vec![WaveMark::default(); waves.len()],
+            stages: vec![StageMark::default(); waves.last().map_or(0, |wave| wave.stage + 1)],
+        };
+        self.apps[id].releases.push(release);
+    }
+
+    pub(super) fn is_on_branch(&self, release: &Release) -> bool {
+        release.commit == self.head.number || self.head.ancestors.contains(&release.commit)
+    }
+
+    /// Whether Git no longer has the release's commit, or has set one of its fields back to an earlier value.
+    pub(super) fn is_reverted(&self, app: &App, release: &Release) -> bool {
+        let newest = app.newest();
+        let is_set_back = |cluster: Cluster| {
+            changes(release.contents[cluster], newest.contents[cluster]).any(|field| {
+                let value = newest.contents[cluster][field];
+                app.releases[..release.number].iter().any(|earlier| earlier.contents[cluster][field] == value)
+            })
+        };
+        self.follows(Rule::Reverts) && (!self.is_on_branch(release) || (0..self.sites.len()).any(is_set_back))
+    }
+
+    /// An object that has been in several applications stays where it is until the one in Git's head has it.
+    pub(super) fn assign_owners(&mut self) {
+        self.owners.resize(self.sites.len(), [None; FIELDS]);
+        for field in 0..RENDERING {
+            let heir = self.apps.iter().find(|app| app.declaration.declares(field));
+            let has_had = |app: &&App| app.releases.iter().any(|release| release.declaration.declares(field));
+            let has_moved = self.apps.iter().filter(has_had).count() > 1;
+            for cluster in 0..self.sites.len() {
+                let holds = |app: &&App| app.deployments[cluster].content()[field] != 0;
+                let owner = self.owners[cluster][field].map(|id| &self.apps[id]);
+                let stays = |app: &&App| {
+                    holds(app) || self.follows(Rule::Owners) && heir.is_some_and(|heir| heir.id != app.id || has_moved)
+                };
+                let next = heir.filter(holds).or(owner.filter(stays)).or_else(|| self.apps.iter().find(holds));
+                self.owners[cluster][field] = next.map(|app| app.id);
+            }
+        }
+    }
+
+    /// The cluster was reinstalled, and runs nothing.
+    pub fn replace(&mut self, cluster: Cluster) {
+        self.owners[cluster] = [None; FIELDS];
+        for app in &mut self.apps {
+            app.deployments[cluster].trial = None;
+            app.deployments[cluster].worked.clear();
+        }
+    }
+
+    /// Turns a backup into a running hub. Each spoke reports its content, and the declaration that it came from.
+    pub fn restore(&mut self, head: Rc<Commit>, renderer: Value, reported: &[(Rc<Declaration>, Vec<Option<Content>>)]) {
+        self.awaits_resume = true;
+        self.apps.iter_mut().for_each(|app| app.first_release = app.releases.len());
+        self.head = Rc::clone(&head);
+        for (declaration, contents) in reported {
+            let id = self.declare(declaration);
+            for (cluster, content) in contents.iter().enumerate() {
+                let is_unconfirmed = self.follows(Rule::Restores) && self.sites[cluster].is_managed;
+                let deployment = &mut self.apps[id].deployments[cluster];
+                *deployment = Deployment { trial: content.map(adopted), is_unconfirmed, ..Deployment::default() };
+            }
+        }
+        self.push(head, renderer);
+    }
+
+    pub(super) fn confirm_adopted(&mut self) {
+        for app in self.apps.iter_mut().filter(|app| !app.has_defect) {
+            for cluster in 0..self.sites.len() {
+                if self.sites[cluster].is_online && app.deployments[cluster].content() == app.newest().contents[cluster]
+                {
+                    app.deployments[cluster].is_unconfirmed = false;
+                }
+            }
+        }
+    }
+}
+
+fn adopted(content: Content) -> Trial {
+    Trial { version: Version { release: None, content }, ..Trial::default() }
+}

@@ -1,0 +1,109 @@
+//! Plays the written cases, the months and a short search on the model of the release rules.
+
+use std::fs;
+use std::path::Path;
+
+use tests_model::month::{self, Options};
+use tests_model::rules::Rule;
+use tests_model::{script, search};
+use tests_months::Month;
+use tests_sweep::quick_or_full;
+
+fn play_cases(text: &str) {
+    let cases = script::cases(text);
+    let errors = |case| script::play(case, None).errors.into_iter().map(move |error| format!("{}: {error}", case.name));
+    let errors: Vec<String> = cases.iter().flat_map(errors).collect();
+    assert!(!cases.is_empty() && errors.is_empty(), "{}", errors.join("\n"));
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap_or_default()
+}
+
+#[test]
+fn known_faults_have_their_right_results() {
+    play_cases(include_str!("../cases/known-faults.txt"));
+}
+
+#[test]
+fn examples_of_the_guides_and_demos() {
+    play_cases(include_str!("../cases/guides.txt"));
+}
+
+#[test]
+fn events_of_a_platform_team() {
+    play_cases(include_str!("../cases/platform-team.txt"));
+}
+
+#[test]
+fn changes_to_the_rules_stay_needed() {
+    play_cases(include_str!("../cases/rules.txt"));
+}
+
+/// Each release is played on three linked applications, and on one application of three bundles.
+#[test]
+fn releases_of_the_store_end_as_on_real_pods() {
+    let definition = read("../node/applications/store/releases.yaml");
+    let lines: Vec<&str> = include_str!("../cases/store.txt").lines().filter(|line| !line.starts_with('#')).collect();
+    assert_eq!(lines.len(), definition.matches("\n- name: ").count());
+    let layouts = [
+        ("app data data; app app app; app edge edge; needs app data; needs edge app", &["data", "app", "edge"][..]),
+        ("app app data app edge", &["app"][..]),
+    ];
+    for line in lines {
+        let (name, edits) = line.split_once(' ').unwrap_or_default();
+        assert!(definition.contains(&format!("- name: {name}\n")), "{name}");
+        let is_kept = definition.contains(&format!("- name: {name}\n  expect: kept"));
+        for (declarations, apps) in layouts {
+            let claims = apps.iter().map(|app| match is_kept {
+                true => "answers 0".to_owned(),
+                false => format!("expect {app} all=first"),
+            });
+            play_cases(&format!(
+                "case {name} as {} applications; cluster canary; cluster later; {declarations}
+                 waves all canary select=canary soak=60 rollback > rest rollback; start
+                 commit A {}; settle; {}",
+                apps.len(),
+                edits.trim(),
+                claims.collect::<Vec<_>>().join("; "),
+            ));
+        }
+    }
+}
+
+#[test]
+fn generated_months_keep_the_guarantees() {
+    for seed in 0..quick_or_full(50, 10_000) {
+        assert_eq!(month::play(&Month::generate(seed), Options::for_seed(seed)).breach, None, "seed {seed}");
+    }
+}
+
+#[test]
+fn saved_months_keep_the_guarantees() -> serde_json::Result<()> {
+    let months = month::read_saved(read("../sim/tests/saved-months.jsonl").leak())?;
+    assert!(!months.is_empty());
+    for (index, month) in months.iter().enumerate().step_by(quick_or_full(6, 1)) {
+        assert_eq!(month::play(month, Options::default()).breach, None, "line {}", index + 1);
+    }
+    Ok(())
+}
+
+#[test]
+fn short_histories_keep_the_guarantees() {
+    for shape in search::fleets() {
+        let outcome = search::search(shape, quick_or_full(2, 4), Options::default());
+        assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
+    }
+}
+
+/// `release-model without` finds these seeds.
+#[test]
+fn each_rule_is_needed() {
+    for rule in Rule::ALL {
+        let lines = include_str!("../cases/needed.txt").lines();
+        let mut seeds = lines.filter_map(|line| line.strip_prefix(&format!("{rule:?} "))?.split(' ').next()?.parse().ok());
+        let seed: u64 = seeds.next().unwrap_or_default();
+        assert!(month::first_breach_without(*rule, seed..seed + 1).is_some(), "{rule:?}");
+        assert_eq!(month::play(&Month::generate(seed), Options::for_seed(seed)).breach, None, "seed {seed}");
+    }
+}
