@@ -159,6 +159,7 @@ SWEEP_TESTS = binary(=sim) and test(/many_seeds|seeds_with_freezes|generated_mon
   or binary(=fixtures) and test(/logs_replay|a_stopped_fleet/) \
   or package(spoke-core) and test(/random_faults|tests::corruption::/) \
   or package(hub-views) and test(/equal_a_full_recount|fault_of_a_covered_kind/) \
+  or package(tests-model) and test(/keep_the_guarantees/) \
   or test(amended_goals_equal) or test(reused_work_equals)
 
 SELECTED = $(if $(ONLY),and ($(ONLY)))

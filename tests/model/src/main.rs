@@ -87,9 +87,9 @@ fn without() -> bool {
         let found = month::first_breach_without(*rule, 0..5_000);
         is_each_needed &= found.is_some();
         match found {
-Some((seed, breach)) => println!("{rule:?} {seed} {:?}: {}", breach.guarantee, breach.what),
-None => println!("{rule:?} is not needed in these months"),
-}
+            Some((seed, breach)) => println!("{rule:?} {seed} {:?}: {}", breach.guarantee, breach.what),
+            None => println!("{rule:?} is not needed in these months"),
+        }
     }
     is_each_needed
 }

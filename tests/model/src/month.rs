@@ -48,8 +48,13 @@ pub struct Options {
 pub fn play(month: &Month, options: Options) -> Played {
     let mut player = Player::start(Shape { setup: month.setup, is_small: false }, options);
     month.actions.iter().for_each(|action| player.play(*action));
-    let has_failure =
-        player.world.hub.apps.iter().flat_map(|app| &app.stops).any(|stop| stop.cause != crate::rules::Cause::Person);
+    let has_failure = player
+        .world
+        .hub
+        .apps
+        .iter()
+        .flat_map(|app| &app.stops)
+        .any(|stop| matches!(stop.cause, crate::rules::Cause::Failure(_)));
     let answers = player.finish();
     if options.ends_busy {
         player.be_busy();
@@ -248,6 +253,7 @@ impl Player {
         }
         self.world.windows = Windows::Open;
         self.play(Action::Commit(Edit::RemoveFreeze));
+        CLUSTERS.into_iter().zip(Env::ALL).for_each(|(name, env)| self.play(Action::Commit(Edit::SetEnv(name, env))));
         self.play(Action::Commit(Edit::ReleaseAll));
         self.world.finish();
         let first = self.world.next_commit();

@@ -7,7 +7,7 @@ use tests_model::month::{self, Options};
 use tests_model::rules::Rule;
 use tests_model::{script, search};
 use tests_months::Month;
-use tests_sweep::quick_or_full;
+use tests_sweep::{quick_or_full, sample_or_whole};
 
 fn play_cases(text: &str) {
     let cases = script::cases(text);
@@ -73,7 +73,7 @@ fn releases_of_the_store_end_as_on_real_pods() {
 
 #[test]
 fn generated_months_keep_the_guarantees() {
-    for seed in 0..quick_or_full(50, 10_000) {
+    for seed in 0..sample_or_whole(50, quick_or_full(500, 10_000)) {
         assert_eq!(month::play(&Month::generate(seed), Options::for_seed(seed)).breach, None, "seed {seed}");
     }
 }
@@ -82,7 +82,7 @@ fn generated_months_keep_the_guarantees() {
 fn saved_months_keep_the_guarantees() -> serde_json::Result<()> {
     let months = month::read_saved(read("../sim/tests/saved-months.jsonl").leak())?;
     assert!(!months.is_empty());
-    for (index, month) in months.iter().enumerate().step_by(quick_or_full(6, 1)) {
+    for (index, month) in months.iter().enumerate().step_by(sample_or_whole(6, 1)) {
         assert_eq!(month::play(month, Options::default()).breach, None, "line {}", index + 1);
     }
     Ok(())
@@ -91,7 +91,7 @@ fn saved_months_keep_the_guarantees() -> serde_json::Result<()> {
 #[test]
 fn short_histories_keep_the_guarantees() {
     for shape in search::fleets() {
-        let outcome = search::search(shape, quick_or_full(2, 4), Options::default());
+        let outcome = search::search(shape, sample_or_whole(1, quick_or_full(2, 4)), Options::default());
         assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
     }
 }
@@ -101,7 +101,8 @@ fn short_histories_keep_the_guarantees() {
 fn each_rule_is_needed() {
     for rule in Rule::ALL {
         let lines = include_str!("../cases/needed.txt").lines();
-        let mut seeds = lines.filter_map(|line| line.strip_prefix(&format!("{rule:?} "))?.split(' ').next()?.parse().ok());
+        let mut seeds =
+            lines.filter_map(|line| line.strip_prefix(&format!("{rule:?} "))?.split(' ').next()?.parse().ok());
         let seed: u64 = seeds.next().unwrap_or_default();
         assert!(month::first_breach_without(*rule, seed..seed + 1).is_some(), "{rule:?}");
         assert_eq!(month::play(&Month::generate(seed), Options::for_seed(seed)).breach, None, "seed {seed}");

@@ -79,7 +79,12 @@ impl Update<'_> {
             self.clusters().filter(is_candidate).filter(is_settled).any(|cluster| self.is_novel_in(cluster));
         let may_testify = |cluster: &Cluster| self.selects(*cluster) || !is_settled(cluster);
         let has_witness = self.clusters().filter(may_testify).any(|cluster| self.has_soaked(cluster));
-        self.is_expedited() || missing <= self.budget() && (has_witness || !needs_witness)
+        let stage = self.wave().stage;
+        let was_in_stage = |cluster: Cluster| {
+            self.record(cluster).stage == Some(stage) || self.record(cluster).stage.is_some() && !is_settled(&cluster)
+        };
+        let is_deserted = self.waves().iter().any(|wave| wave.stage > stage) && !self.clusters().any(was_in_stage);
+        self.is_expedited() || missing <= self.budget() && (has_witness || !needs_witness) && !is_deserted
     }
 
     /// The largest budget that the wave can have had.

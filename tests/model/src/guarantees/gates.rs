@@ -23,7 +23,11 @@ impl Update<'_> {
         let is_updating = |other: &Cluster| {
             let is_starting =
                 self.record(*other).content.is_some() && self.record(*other).seen.verdict == Verdict::Starting;
-            *other != self.cluster && self.checker.sites[*other].is_online && is_starting && self.is_member(*other)
+            *other != self.cluster
+                && self.checker.sites[*other].is_online
+                && is_starting
+                && self.is_member(*other)
+                && self.came_in_this_wave(*other)
         };
         let updating = self.clusters().filter(is_updating).count();
         require(self.wave().max_concurrent.is_none_or(|limit| updating < limit), "too many clusters update at once")?;
@@ -31,9 +35,17 @@ impl Update<'_> {
         require(dependencies.iter().all(|dependency| self.is_met(dependency)), "a dependency is skipped")
     }
 
+    fn came_in_this_wave(self, cluster: Cluster) -> bool {
+        let record = self.record(cluster);
+        let mut updates = record.updates.iter().filter(|(commit, _)| Some(*commit) == record.commit);
+        updates.any(|(commit, index)| Self { commit: *commit, index: *index, ..self }.wave().name == self.wave().name)
+    }
+
     fn is_own_wave(self) -> bool {
-        let is_planned =
-            |other: &Cluster| self.record(*other).disturbed_at < Some(self.commit) && self.is_member(*other);
+        let is_planned = |other: &Cluster| {
+            let is_counted = self.is_member(*other) && self.is_novel_in(*other) && self.is_novel_in(self.cluster);
+            *other != self.cluster && is_counted && self.record(*other).disturbed_at < Some(self.commit)
+        };
         match self.wave().take {
             Some(take) => {
                 self.selects(self.cluster)

@@ -38,7 +38,7 @@ pub enum Event {
     Hotfix(usize),
     Expedited { commit: usize, passes_freezes: bool },
     Stopped { base: Option<usize>, commit: usize, goes_back: bool },
-    Failed { base: Option<usize>, commit: usize, clusters: Vec<Cluster> },
+    Failed { commit: usize, clusters: Vec<Cluster> },
 }
 
 /// What the hub has been told about one application. A restore takes it back to the backup.
@@ -235,7 +235,8 @@ impl Checker {
             Event::Stopped { base, commit, goes_back } => {
                 ledger.stopped.push(Stopped { stage, base, commit, failed_in: None, goes_back, allowed });
             }
-            Event::Failed { base, commit, clusters } => {
+            Event::Failed { commit, clusters } => {
+                let base = commit.checked_sub(1);
                 ledger.stopped.push(Stopped {
                     stage,
                     base,

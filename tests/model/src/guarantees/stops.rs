@@ -58,21 +58,19 @@ impl Update<'_> {
         })
     }
 
+    /// Whether the commit differs from the failed one only in values that the failed clusters have always run.
     fn is_untouched(self, stopped: &Stopped) -> bool {
         let clusters = stopped.failed_in.as_deref().unwrap_or_default();
         let content = |commit: usize, cluster: Cluster| self.checker.history[commit].content(self.id, cluster);
-        let suspects = |cluster: Cluster| {
-            changes(
-                stopped.base.map(|base| content(base, cluster)).unwrap_or_default(),
-                content(stopped.commit, cluster),
-            )
+        let is_unrelated = |cluster: &Cluster| {
+            let record = self.record(*cluster);
+            let first = content(0, *cluster);
+            let has_long_run_first = record.worked.get(&first).is_some_and(|soak| soak.with_good_metrics_secs >= 60);
+            let is_original = |field: usize| record.has_run.iter().all(|content| content[field] == first[field]);
+            let mut edits = changes(content(stopped.commit, *cluster), content(self.commit, *cluster));
+            has_long_run_first && record.disturbed_at.is_none() && edits.all(is_original)
         };
-        let is_same = |cluster: &Cluster| {
-            let is_kept =
-                |field: usize| content(self.commit, *cluster)[field] == content(stopped.commit, *cluster)[field];
-            self.checker.relabelled_at[*cluster] <= stopped.base.unwrap_or(0) && suspects(*cluster).all(is_kept)
-        };
-        clusters.iter().all(is_same) && clusters.iter().any(|cluster| suspects(*cluster).next().is_some())
+        !clusters.is_empty() && clusters.iter().all(is_unrelated)
     }
 }
 

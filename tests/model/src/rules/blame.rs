@@ -6,6 +6,7 @@ use super::{App, Cluster, Hub, Metrics, Rule, Stage, Verdict};
 impl Hub {
     pub fn report(&mut self, id: usize, cluster: Cluster, verdict: Verdict, metrics: Metrics) {
         if let Some(trial) = &mut self.apps[id].deployments[cluster].trial {
+            trial.is_broken = verdict == Verdict::Failing || trial.is_broken && verdict != Verdict::Passing;
             trial.verdict = verdict;
             trial.metrics = metrics;
         }
@@ -80,7 +81,7 @@ impl Hub {
     }
 
     pub(super) fn failing(&self, cluster: Cluster) -> impl Iterator<Item = &App> {
-        self.apps.iter().filter(move |app| app.deployments[cluster].verdict() == Some(Verdict::Failing))
+        self.apps.iter().filter(move |app| app.deployments[cluster].trial.is_some_and(|trial| trial.is_broken))
     }
 
     /// The applications that can be why `broken` fails. A running trial is a suspect, and so is a dependency that does
@@ -116,9 +117,10 @@ impl Hub {
     /// Whether an update is the only suspect of its own failure, or of that of a dependent which worked before it.
     fn is_blamed(&self, app: &App, cluster: Cluster) -> bool {
         let Some(trial) = app.deployments[cluster].trial else { return false };
-        let is_victim = |broken: &&App| broken.id == app.id || self.needs(broken, app) && !trial.found_damage;
+        let is_victim = |broken: &App| broken.id == app.id || self.needs(broken, app) && !trial.found_damage;
         let is_update = trial.version.release.is_some() && !trial.is_return;
-        is_update && self.failing(cluster).filter(is_victim).any(|broken| self.suspects(broken, cluster) == [app.id])
+        let mut failing = self.apps.iter().filter(|app| app.deployments[cluster].verdict() == Some(Verdict::Failing));
+        is_update && failing.any(|broken| is_victim(broken) && self.suspects(broken, cluster) == [app.id])
     }
 }
 

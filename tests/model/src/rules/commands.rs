@@ -82,7 +82,7 @@ impl App {
                 release.stages[stage].standing = standing;
             }
         }
-        self.stops.push(Stop { stage, release: last, base, cause: Cause::Person, lifted_from: None });
+        self.stops.push(Stop { stage, release: last, cause: Cause::Person { base }, lifted_from: None });
     }
 
     /// Forgets what stands against the release in this stage. If it was withdrawn, it starts at the stage's first wave.

@@ -13,12 +13,16 @@ impl Turn<'_> {
         if let Some(cluster) = unfinished.find(|cluster| !self.has_failed(*cluster)) {
             return Some(Hold::Wave(Some(cluster)));
         }
-        let is_witness = |cluster: &Cluster| self.is_done(*cluster) && self.members().any(|member| member == *cluster);
-        if self.hub.follows(Rule::Witness) && !self.candidates().any(|cluster| is_witness(&cluster)) {
-            let chosen = self.candidates().find(|cluster| self.mark().canaries.contains(cluster));
-            if let Some(cluster) = chosen.or(self.candidates().next()) {
-                return Some(Hold::Wave(Some(cluster)));
-            }
+        let changed: Vec<Cluster> = self.changed().collect();
+        let has_witness = self.members().any(|cluster| changed.contains(&cluster) && self.is_done(cluster));
+        if !changed.is_empty() && !has_witness && self.hub.follows(Rule::Witness) {
+            return Some(Hold::Wave(self.members().find(|cluster| changed.contains(cluster)).or(Some(changed[0]))));
+        }
+        let stage = self.wave().stage;
+        let is_in_stage =
+            |cluster: Cluster| self.hub.sites[cluster].is_managed && self.deployment(cluster).stage == Some(stage);
+        if stage + 1 < self.release.stages.len() && !(0..self.hub.sites.len()).any(is_in_stage) {
+            return Some(Hold::EmptyStage);
         }
         self.earlier_doubt().or_else(|| self.own_doubt()).map(Hold::Doubt)
     }

@@ -81,12 +81,12 @@ pub enum Standing {
     RolledBack,
 }
 
-/// What `release` changed since `base` must not return to `stage` unnoticed.
+/// What `release` changed must not return to `stage` unnoticed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stop {
     pub stage: Stage,
     pub release: Number,
-    pub base: Option<Number>,
+
     pub cause: Cause,
     /// A person has let this release go on, and so all newer ones.
     pub lifted_from: Option<Number>,
@@ -94,8 +94,10 @@ pub struct Stop {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    Person,
-    FailedIn(Vec<Cluster>),
+    /// An abort or a rollback of the releases after `base`.
+    Person { base: Option<Number> },
+    /// For each failed cluster, the fields that differed from what had last worked there.
+    Failure(Vec<(Cluster, Field)>),
 }
 
 /// One application in one cluster.
@@ -129,6 +131,8 @@ pub struct Trial {
     pub has_passed: bool,
     /// An application that depends on this one was broken before the trial began.
     pub found_damage: bool,
+    /// The application has failed here, with this content or the one before, and has not worked since.
+    pub is_broken: bool,
     pub verdict: Verdict,
     pub metrics: Metrics,
     pub passing_secs: u32,

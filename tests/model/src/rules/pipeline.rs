@@ -1,16 +1,16 @@
 //! Rule 2: each wave takes the newest release that is cleared for it.
 
 use super::turn::Turn;
-use super::{Cluster, Hold, Hub, Progress, Rule, Standing, WaveMark};
+use super::{Cluster, Hold, Hub, Progress, Rule, Standing, Verdict, WaveMark};
 
 impl Hub {
-    /// Changes one mark, and returns whether it found one to change.
+    /// Changes one mark, and returns whether it found one to change. A wave that can pass does so before it takes more.
     pub(super) fn advance_a_wave(&mut self, id: usize) -> bool {
         let app = &self.apps[id];
-        let mut turns = app.live().iter().rev().flat_map(|release| self.turns(app, release));
-        let change = turns.find_map(|turn| Some((turn.release.number, turn.index, turn.next_mark()?)));
-        drop(turns);
-        let Some((number, index, mark)) = change else { return false };
+        let turns = || app.live().iter().rev().flat_map(|release| self.turns(app, release));
+        let change = |turn: Turn| Some((turn.release.number, turn.index, turn.next_mark()?));
+        let begun = turns().filter(|turn| turn.has_begun()).find_map(change);
+        let Some((number, index, mark)) = begun.or_else(|| turns().find_map(change)) else { return false };
         self.apps[id].releases[number].waves[index] = mark;
         true
     }
@@ -69,42 +69,56 @@ impl Turn<'_> {
 
     /// Whether some cluster needs only time to get further with this release.
     fn is_advancing(self) -> bool {
-        let needs_time = |cluster: Cluster| match self.is_in(cluster) {
-            true => self.is_available(cluster) && !self.is_done(cluster) && self.is_on_course(cluster),
-            false => self.is_available(cluster) && matches!(self.hold(cluster), None | Some(Hold::Window)),
+        let needs_time = |cluster: Cluster| match self.deployment(cluster).verdict() {
+            _ if !self.is_in(cluster) => matches!(self.hold(cluster), None | Some(Hold::Window)),
+            Some(Verdict::Starting) => true,
+            _ => self.is_on_course(cluster) && !self.is_done(cluster),
         };
-        !self.has_passed() && self.clearance_hold().is_none() && self.members().any(needs_time)
+        let mut available = self.members().filter(|cluster| self.is_available(*cluster));
+        !self.has_passed() && self.clearance_hold().is_none() && available.any(needs_time)
     }
 
-    /// `take` chooses among the clusters that the release changes, and prefers those in trouble.
+    /// `take` chooses among the clusters that the release changes, and prefers troubled ones. A canary of the previous
+    /// release stays one if this release only undoes what it has.
     fn choose_canaries(self) -> Vec<Cluster> {
         let Some(take) = self.wave().take else { return Vec::new() };
-        let mut candidates: Vec<Cluster> = self.candidates().filter(|cluster| self.is_available(*cluster)).collect();
-        candidates.sort_by_key(|cluster| (!self.mark().canaries.contains(cluster), !self.is_troubled(*cluster)));
+        let changed: Vec<Cluster> = self.changed().collect();
         let mut chosen = self.mark().canaries.clone();
-        chosen.retain(|cluster| {
-            let has_tried = self.is_in(*cluster) || self.has_failed(*cluster);
-            self.selects(*cluster) && !self.is_skipped(*cluster) && (has_tried || candidates.contains(cluster))
-        });
+        if let Some(previous) = self.older().rfind(|older| older.has_begun()) {
+            let is_undone = |cluster: &&Cluster| !self.is_in(**cluster) && !changed.contains(cluster);
+            chosen.extend(
+                previous
+                    .mark()
+                    .canaries
+                    .iter()
+                    .filter(is_undone)
+                    .filter(|cluster| !self.mark().canaries.contains(cluster)),
+            );
+        }
+        let is_kept = |cluster: Cluster| self.is_in(cluster) || self.has_failed(cluster) || self.is_available(cluster);
+        chosen.retain(|cluster| self.selects(*cluster) && !self.is_skipped(*cluster) && is_kept(*cluster));
+        let mut candidates: Vec<Cluster> =
+            changed.iter().copied().filter(|cluster| self.is_available(*cluster)).collect();
+        candidates.sort_by_key(|cluster| !self.is_troubled(*cluster));
         for cluster in candidates {
+            let counted = || chosen.iter().filter(|other| changed.contains(other));
             let has = |cluster: Cluster, kind| self.hub.head.labels[cluster].contains(kind);
-            let is_new_kind = |kind| has(cluster, kind) && !chosen.iter().any(|other| has(*other, kind));
-            if !chosen.contains(&cluster) && (chosen.len() < take || self.wave().cover.iter().any(is_new_kind)) {
+            let is_new_kind = |kind| has(cluster, kind) && !counted().any(|other| has(*other, kind));
+            if !chosen.contains(&cluster) && (counted().count() < take || self.wave().cover.iter().any(is_new_kind)) {
                 chosen.push(cluster);
             }
         }
         chosen
     }
 
-    /// The clusters that could show whether the release works in this wave.
-    pub(super) fn candidates(self) -> impl Iterator<Item = Cluster> {
+    /// The clusters that the wave could use, and that the release changes since the last one that the wave passed.
+    pub(super) fn changed(self) -> impl Iterator<Item = Cluster> {
         let last_passed = self.older().rfind(|older| older.has_passed() && !older.is_withdrawn());
         (0..self.hub.sites.len()).filter(move |cluster| {
             let is_taken =
                 || self.hub.turn_of(self.app, self.release, *cluster).is_some_and(|turn| turn.index < self.index);
             let is_changed = last_passed.is_none_or(|older| older.content(*cluster) != self.content(*cluster));
-            let needs_repair = || !self.is_in(*cluster) && self.is_troubled(*cluster);
-            self.selects(*cluster) && !is_taken() && !self.is_skipped(*cluster) && (is_changed || needs_repair())
+            is_changed && self.selects(*cluster) && !is_taken() && !self.is_skipped(*cluster)
         })
     }
 }

@@ -118,12 +118,14 @@ impl Hub {
         for field in 0..RENDERING {
             let heir = self.apps.iter().find(|app| app.declaration.declares(field));
             let has_had = |app: &&App| app.releases.iter().any(|release| release.declaration.declares(field));
+            let is_declared = self.head.applications.iter().any(|declaration| declaration.declares(field));
             let has_moved = self.apps.iter().filter(has_had).count() > 1;
             for cluster in 0..self.sites.len() {
                 let holds = |app: &&App| app.deployments[cluster].content()[field] != 0;
                 let owner = self.owners[cluster][field].map(|id| &self.apps[id]);
                 let stays = |app: &&App| {
-                    holds(app) || self.follows(Rule::Owners) && heir.is_some_and(|heir| heir.id != app.id || has_moved)
+                    holds(app)
+                        || self.follows(Rule::Owners) && is_declared && (has_moved || !app.declaration.declares(field))
                 };
                 let next = heir.filter(holds).or(owner.filter(stays)).or_else(|| self.apps.iter().find(holds));
                 self.owners[cluster][field] = next.map(|app| app.id);

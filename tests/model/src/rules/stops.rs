@@ -1,7 +1,7 @@
 //! Rules 6 and 7: failures, aborts and rollbacks withdraw releases, and keep their changes from returning.
 
 use super::turn::Turn;
-use super::{App, Cause, Cluster, Content, Hub, Number, Release, Rule, Stage, Standing, Stop, changes};
+use super::{App, Cause, Cluster, Content, Field, Hub, Number, Release, Rule, Stage, Standing, Stop, changes};
 
 impl Hub {
     pub(super) fn fail_releases(&mut self, id: usize) {
@@ -12,10 +12,11 @@ impl Hub {
             let stage = turn.wave().stage;
             let standing = if turn.wave().rolls_back { Standing::RolledBack } else { Standing::Failed };
             // Whatever comes next is tried in the first wave, so a failure there has no suspects to hold.
-            let cause = Cause::FailedIn(if turn.index == 0 { Vec::new() } else { clusters });
+            let suspects = clusters.into_iter().flat_map(|cluster| turn.suspect_changes(cluster)).collect();
+            let cause = Cause::Failure(if turn.index == 0 { Vec::new() } else { suspects });
             let app = &mut self.apps[id];
             app.releases[number].stages[stage].standing = standing;
-            app.stops.push(Stop { stage, release: number, base: app.base(number, stage), cause, lifted_from: None });
+            app.stops.push(Stop { stage, release: number, cause, lifted_from: None });
         }
     }
 }
@@ -57,6 +58,12 @@ impl Turn<'_> {
         (failed.len() > self.budget()).then_some(failed)
     }
 
+    fn suspect_changes(self, cluster: Cluster) -> impl Iterator<Item = (Cluster, Field)> {
+        let mut worked = self.deployment(cluster).worked.iter();
+        let before = worked.rfind(|version| version.release < Some(self.release.number)).copied().unwrap_or_default();
+        changes(before.content, self.content(cluster)).map(move |field| (cluster, field))
+    }
+
     /// A release that is withdrawn from a stage is also withdrawn from the later ones that it has not finished.
     pub(super) fn is_withdrawn(self) -> bool {
         let stage = self.wave().stage;
@@ -67,42 +74,36 @@ impl Turn<'_> {
 
     pub(super) fn is_stopped(self) -> bool {
         let number = self.release.number;
-        self.app.stops.iter().any(|stop| {
-            let is_lifted = stop.lifted_from.is_some_and(|first| first <= number);
-            stop.stage == self.wave().stage && stop.release < number && !is_lifted && self.is_held_by(stop)
+        let stops = self.app.stops.iter().filter(|stop| stop.stage == self.wave().stage && stop.release < number);
+        stops.filter(|stop| stop.lifted_from.is_none_or(|first| number < first)).any(|stop| match &stop.cause {
+            Cause::Failure(suspects) => {
+                let failed = &self.app.releases[stop.release].contents;
+                let is_untouched =
+                    suspects.iter().all(|(cluster, field)| self.content(*cluster)[*field] == failed[*cluster][*field]);
+                self.index > 0 && !suspects.is_empty() && is_untouched && self.hub.follows(Rule::FailureStops)
+            }
+            Cause::Person { base } => !self.is_free_of(stop, *base) && self.hub.follows(Rule::PersonStops),
         })
     }
 
-    fn is_held_by(self, stop: &Stop) -> bool {
+    /// Whether Git has reverted all that a person stopped, for this stage and the later ones, and has not put it back.
+    fn is_free_of(self, stop: &Stop, base: Option<Number>) -> bool {
         let stopped = &self.app.releases[stop.release];
-        let base = stop.base.map(|number| &self.app.releases[number]);
-        let before = |cluster: Cluster| base.map_or(Content::default(), |base| base.contents[cluster]);
-        let changed =
-            |cluster: Cluster| changes(before(cluster), stopped.contents[cluster]).map(move |field| (cluster, field));
-        match &stop.cause {
-            Cause::FailedIn(clusters) => {
-                let mut suspects = clusters.iter().copied().flat_map(changed).peekable();
-                let applies = self.index > 0 && suspects.peek().is_some() && self.hub.follows(Rule::FailureStops);
-                applies
-                    && suspects.all(|(cluster, field)| self.content(cluster)[field] == stopped.contents[cluster][field])
-            }
-            Cause::Person => {
-                let clusters =
-                    || (0..self.hub.sites.len()).filter(|cluster| self.deployment(*cluster).stage >= Some(stop.stage));
-                let reverts = |release: &Release| {
-                    clusters()
-                        .flat_map(changed)
-                        .all(|(cluster, field)| release.contents[cluster][field] == before(cluster)[field])
-                };
-                let was_reverted = self.app.releases[stop.release + 1..=self.release.number].iter().any(reverts);
-                let is_new = |setting: &&_| base.is_none_or(|base| !base.declaration.settings.contains(setting));
-                let mut settings = stopped.declaration.settings.iter().filter(is_new);
-                let has_setting = settings.any(|setting| {
-                    let is_used = |cluster: Cluster| self.content(cluster)[setting.field] == setting.value;
-                    self.release.declaration.settings.contains(setting) && clusters().any(is_used)
-                });
-                (has_setting || !was_reverted) && self.hub.follows(Rule::PersonStops)
-            }
-        }
+        let base = base.map(|number| &self.app.releases[number]);
+        let clusters =
+            || (0..self.hub.sites.len()).filter(|cluster| self.deployment(*cluster).stage >= Some(stop.stage));
+        let reverts = |release: &Release| {
+            clusters().all(|cluster| {
+                let before = base.map_or(Content::default(), |base| base.contents[cluster]);
+                changes(before, stopped.contents[cluster])
+                    .all(|field| release.contents[cluster][field] == before[field])
+            })
+        };
+        let is_back = stopped.declaration.settings.iter().any(|setting| {
+            let is_new = base.is_none_or(|base| !base.declaration.settings.contains(setting));
+            let is_used = clusters().any(|cluster| self.content(cluster)[setting.field] == setting.value);
+            is_new && is_used && self.release.declaration.settings.contains(setting)
+        });
+        !is_back && self.app.releases[stop.release + 1..=self.release.number].iter().any(reverts)
     }
 }

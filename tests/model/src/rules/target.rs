@@ -16,6 +16,7 @@ pub enum Hold {
     Failed,
     Stopped,
     Approval,
+    EmptyStage,
     Wave(Option<Cluster>),
     Skipped,
     Paused,
@@ -44,9 +45,16 @@ impl Hub {
             let app = &self.apps[id];
             let Some(next) = self.forward(app, cluster).or_else(|| self.back(app, cluster)) else { continue };
             let found_damage = self.failing(cluster).any(|broken| self.needs(broken, app));
+            let is_broken = self.failing(cluster).any(|broken| broken.id == id);
             let is_return = next.wave.is_none();
-            let trial =
-                Trial { version: next.version, is_return, has_passed: is_return, found_damage, ..Trial::default() };
+            let trial = Trial {
+                version: next.version,
+                is_return,
+                has_passed: is_return,
+                found_damage,
+                is_broken,
+                ..Trial::default()
+            };
             let is_slow = self.judge_of(app, cluster).is_some_and(|turn| turn.is_slow(cluster));
             let was_in_doubt = is_slow || self.is_in_doubt(app, cluster);
             let deployment = &mut self.apps[id].deployments[cluster];
@@ -124,7 +132,7 @@ impl Hub {
         }
         let Some(own) = self.turn_of(app, app.newest(), cluster) else { return Some((Hold::Observing, 0)) };
         if own.is_in(cluster) {
-            return None;
+            return (own.deployment(cluster).verdict() == Some(Verdict::Undone)).then_some((Hold::Failed, own.index));
         }
         let front = own
             .earlier()

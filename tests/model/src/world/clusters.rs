@@ -21,6 +21,7 @@ pub struct Workload {
     previous: Option<Content>,
     age_secs: u32,
     pub(super) is_undone: bool,
+    has_cut_off: bool,
     /// Until its next update.
     pub has_crashed: bool,
     pub is_slow: bool,
@@ -139,13 +140,14 @@ impl World {
             (false, false) => Metrics::Good,
         };
         let harm = own().find(|flaw| self.workloads.iter().any(|row| hits(flaw, &row[cluster])));
-        let cuts_off = |flaw: &Flaw| flaw.effect == Effect::CutsOff && workload.has(flaw.field, flaw.value);
+        // Nobody can tell a crash without a cause from the fault of a release.
+        let has_crash = self.workloads.iter().any(|row| row[cluster].has_crashed);
         Seen {
             content: workload.content,
             verdict,
             metrics,
             harm: harm.map(|flaw| (flaw.field, flaw.value)),
-            is_at_fault: harm.is_some() || is_slow || workload.has_crashed || self.flaws.iter().any(cuts_off),
+            is_at_fault: harm.is_some() || is_slow || has_crash || workload.has_cut_off,
         }
     }
 
@@ -182,7 +184,9 @@ impl World {
             let head = self.checker.head();
             let mut waves = head.declarations[id].waves.iter();
             if waves.any(|wave| wave.reverts_at_site && matches(&wave.selector, &head.commit.labels[cluster])) {
+                let has_cut_off = self.active_flaws(id, cluster).any(|flaw| flaw.effect == Effect::CutsOff);
                 let workload = &mut self.workloads[id][cluster];
+                workload.has_cut_off = has_cut_off;
                 workload.content = workload.previous;
                 workload.is_undone = true;
             }

@@ -134,8 +134,10 @@ impl World {
 
 /// Undoes the newest release that a cluster of the stage runs. Repeating the command changes nothing.
 fn rollback(app: &App, stage: Stage, last: Number) -> Option<Command> {
-    let is_repeated =
-        app.stops.iter().any(|stop| stop.stage == stage && stop.release == last && stop.cause == Cause::Person);
+    let is_repeated = app
+        .stops
+        .iter()
+        .any(|stop| stop.stage == stage && stop.release == last && matches!(stop.cause, Cause::Person { .. }));
     if is_repeated && app.releases[last].stages[stage].standing == Standing::RolledBack {
         return None;
     }

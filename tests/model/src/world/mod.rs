@@ -177,11 +177,12 @@ impl World {
 
     fn announce_failures(&mut self, id: usize, known: usize) {
         for stop in self.hub.apps[id].stops[known..].to_vec() {
-            let Cause::FailedIn(clusters) = stop.cause else { continue };
+            let Cause::Failure(suspects) = stop.cause else { continue };
+            let clusters = suspects.into_iter().map(|(cluster, _)| cluster).collect();
             let commit = self.commit_of(id, stop.release);
-            let base = stop.base.map(|number| self.commit_of(id, number));
+
             self.note(|world| format!("    {} c{commit} fails in stage {}", world.name(id), stop.stage));
-            self.checker.hear(id, stop.stage, Event::Failed { base, commit, clusters });
+            self.checker.hear(id, stop.stage, Event::Failed { commit, clusters });
         }
     }
 

@@ -15,7 +15,7 @@ pub enum Answer {
     Restore,
     /// An approval or a retry, because a release had failed.
     Failure,
-    /// A cluster that is away must be left out.
+    /// A cluster that is away, or a stage without clusters, must be left out.
     Skip,
     /// A retry, because a cluster is still in doubt.
     Doubt,
@@ -126,18 +126,22 @@ impl World {
         let ask = |answer, stage, command| Some(Question { answer, id, stage, command });
         match hold {
             Hold::Approval => ask(Answer::Approval, stage, Command::Approve { release: number, wave }),
+            Hold::EmptyStage => ask(Answer::Skip, stage + 1, Command::Hotfix(number)),
             Hold::Paused => ask(Answer::OwnStop, stage, Command::Resume),
             Hold::Recovery if !self.hub.awaits_resume => ask(Answer::Restore, stage, Command::Resume),
             Hold::Skipped => ask(Answer::OwnStop, stage, Command::Retry(number)),
             Hold::Stopped => {
                 let mut stops = app.stops.iter().filter(|stop| stop.stage == stage && stop.lifted_from.is_none());
-                let is_own = stops.next_back().is_some_and(|stop| stop.cause == Cause::Person);
+                let is_own = stops.next_back().is_some_and(|stop| matches!(stop.cause, Cause::Person { .. }));
                 ask(if is_own { Answer::OwnStop } else { Answer::Failure }, stage, Command::Unpin(number))
             }
             Hold::Withdrawn | Hold::Failed => {
                 let stage = (0..stage).find(|earlier| !release.is_open(*earlier)).unwrap_or(stage);
                 let is_own = release.stages[stage].standing != Standing::Open
-                    && app.stops.iter().any(|stop| stop.release == number && stop.cause == Cause::Person);
+                    && app
+                        .stops
+                        .iter()
+                        .any(|stop| stop.release == number && matches!(stop.cause, Cause::Person { .. }));
                 ask(if is_own { Answer::OwnStop } else { Answer::Failure }, stage, Command::Retry(number))
             }
             Hold::Wave(Some(other)) | Hold::Doubt(other) | Hold::Untried(other) => {
