@@ -42,6 +42,8 @@ pub struct Options {
     pub is_traced: bool,
     /// After the month, commits arrive faster than the waves can take them.
     pub ends_busy: bool,
+/// This cluster goes offline after the month, just before one more release.
+pub ends_offline: Option<&'static str>,
 }
 
 #[must_use]
@@ -55,7 +57,11 @@ pub fn play(month: &Month, options: Options) -> Played {
         .iter()
         .flat_map(|app| &app.stops)
         .any(|stop| matches!(stop.cause, crate::rules::Cause::Failure(_)));
-    let answers = player.finish();
+    if let Some(name) = options.ends_offline {
+player.play(Action::Disconnect(name));
+player.play(Action::Commit(Edit::Release(App::Web, tests_months::Place::Default, Quality::Good)));
+}
+let answers = player.finish();
     if options.ends_busy {
         player.be_busy();
     }
@@ -267,10 +273,11 @@ impl Player {
 }
 
 impl Options {
-    /// One month in 50 ends with a busy period, which takes long to play.
+    /// One month in 50 ends with a busy period, which takes long to play, and one in five with an offline cluster.
     #[must_use]
     pub fn for_seed(seed: u64) -> Self {
-        Self { ends_busy: seed.is_multiple_of(50), ..Self::default() }
+        let ends_offline = CLUSTERS[..5].get(usize::try_from(seed % 25).unwrap_or_default()).copied();
+Self { ends_busy: seed.is_multiple_of(50), ends_offline, ..Self::default() }
     }
 }
 

@@ -15,11 +15,11 @@ macro_rules! rules {
 
 rules! {
     // 1. Every change is a release.
-    EveryChange, Reverts,
+    EveryChange, Reverts, ForcePushes,
     // 2. Waves are a pipeline.
     WaveOrder, Approvals, NotTwice,
     // 3. A wave passes on evidence.
-    Soak, MetricGates, Witness, LeavesAbsent, OneFirst,
+    Soak, MetricGates, Witness, EmptyStages, LeavesAbsent, OneFirst,
     // 4. Doubt holds.
     EarlierDoubt, LastingDoubt, TroubledFirst,
     // 5. A cluster moves forward.

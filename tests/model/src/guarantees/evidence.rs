@@ -31,7 +31,7 @@ impl Update<'_> {
     fn has_been_tried(self, field: Field, value: Value) -> bool {
         let history = &self.checker.history;
         let policies = history.iter().filter_map(|pushed| pushed.declarations.get(self.id));
-        let first_waves = policies
+        let mut first_waves = policies
             .flat_map(|declaration| declaration.waves.chunk_by(|a, b| a.stage == b.stage).map(|waves| &waves[0]));
         let soaks = || {
             let all = self.clusters().flat_map(|cluster| &self.record(cluster).worked);
@@ -40,7 +40,7 @@ impl Update<'_> {
         let was_expedited = |(commit, _): &(usize, usize)| {
             self.clusters().any(|cluster| history[*commit].content(self.id, cluster)[field] == value)
         };
-        let mut first_waves = first_waves;
+        
         first_waves.any(|wave| soaks().any(|soak| is_enough(soak, wave)))
             || self.ledger().expedited.iter().any(was_expedited)
     }

@@ -174,7 +174,8 @@ impl Checker {
         let head = Rc::clone(self.head());
         for (records, declaration) in self.records.iter_mut().zip(&head.declarations) {
             let longest_secs = declaration.waves.iter().filter_map(|wave| wave.soak_secs).max().unwrap_or(0).max(60);
-            for record in records.iter_mut().filter(|record| record.works()) {
+            let connected = records.iter_mut().zip(&self.sites).filter(|(_, site)| site.is_online).map(|(record, _)| record);
+for record in connected.filter(|record| record.works()) {
                 record.streak.secs = longest_secs.min(record.streak.secs + secs);
                 if record.seen.metrics == Metrics::Good {
                     record.streak.with_good_metrics_secs =
@@ -312,7 +313,8 @@ impl Record {
 
     fn see(&mut self, seen: Seen) {
         self.seen = seen;
-        let Some(content) = self.content else { return };
+        self.has_ever_failed |= seen.metrics == Metrics::Bad;
+let Some(content) = self.content else { return };
         if self.works() {
             self.keep_streak();
             self.broken_with.remove(&content);
@@ -322,7 +324,7 @@ impl Record {
             return;
         }
         self.streak = Soak::default();
-        if matches!(seen.verdict, Verdict::Failing | Verdict::Undone) {
+if matches!(seen.verdict, Verdict::Failing | Verdict::Undone) {
             self.has_ever_failed = true;
             self.broken_with.insert(content);
         }

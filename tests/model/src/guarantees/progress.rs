@@ -1,7 +1,7 @@
 //! Guarantee 6: the fleet gets to Git's head, and a rollback ends.
 
 use super::{Checker, Guarantee, Update, require};
-use crate::rules::{Cluster, RENDERING, Verdict};
+use crate::rules::{Cluster, RENDERING};
 
 impl Checker {
     /// Whether the cluster is connected, and so are those in which the application has a dependency.
@@ -66,10 +66,8 @@ impl Checker {
         let record = &self.records[id][cluster];
         let is_innocent =
             self.records.iter().all(|records| !records[cluster].has_ever_failed && records[cluster].faulty.is_empty());
-        let is_settled =
-            record.seen.verdict == Verdict::Passing && record.streak.secs > 0 && record.absent_at.is_some();
-        let has_run_long = record.commit.is_some_and(|own| own == 0);
-        let is_needless = has_witness && is_innocent && is_settled && has_run_long && !self.sites[cluster].is_online;
+        let has_run_long = record.streak.with_good_metrics_secs >= 30 && record.commit.is_some();
+        let is_needless = has_witness && is_innocent && has_run_long && !self.sites[cluster].is_online;
         self.note(
             Guarantee::Progress,
             Some((id, cluster)),

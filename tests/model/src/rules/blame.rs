@@ -51,9 +51,12 @@ impl Hub {
             let is_clean = trial.verdict == Verdict::Passing && turn.is_on_course(cluster);
             let passes = !trial.has_passed && is_clean && trial.passing_secs >= turn.soak_secs(cluster);
             let is_convicted = trial.blamed_secs >= turn.wave().grace_secs && self.is_blamed(app, cluster);
-            let App { deployments, proven, .. } = &mut self.apps[id];
+            let works = |other: usize| self.apps[other].deployments[cluster].verdict() == Some(Verdict::Passing);
+let unseen = app.deployments[cluster].unseen_beside.iter().copied().filter(|other| !works(id) || !works(*other)).collect();
+let App { deployments, proven, .. } = &mut self.apps[id];
             let deployment = &mut deployments[cluster];
-            let is_way_back = trial.version.release.is_none() && is_clean;
+            deployment.unseen_beside = unseen;
+let is_way_back = trial.version.release.is_none() && is_clean;
             if (passes || is_way_back) && deployment.worked.last() != Some(&trial.version) {
                 deployment.worked.push(trial.version);
             }
@@ -97,7 +100,8 @@ impl Hub {
             if app.id != broken.id && !is_neighbour {
                 continue;
             }
-            if !trial.has_passed || is_needed && trial.verdict != Verdict::Passing {
+            let is_running = !trial.has_passed || deployment.unseen_beside.contains(&broken.id);
+if is_running || is_needed && trial.verdict != Verdict::Passing {
                 running.push(app.id);
             } else if trial.version.release.is_some_and(|number| !app.has_finished(number, stage)) {
                 recent.push(app.id);

@@ -15,8 +15,11 @@ impl Hub {
             app.declaration = Rc::new(Declaration { settings: Vec::new(), ..(*app.declaration).clone() });
         }
         for declaration in &head.applications {
-            self.declare(declaration);
-        }
+match (self.find(declaration), self.predecessor(declaration)) {
+(None, Some(id)) => self.apps[id].has_defect = true,
+_ => drop(self.declare(declaration)),
+}
+}
         for id in 0..self.apps.len() {
             if !self.apps[id].has_defect {
                 (0..self.sites.len()).for_each(|cluster| self.place(id, cluster));
@@ -25,32 +28,27 @@ impl Hub {
         }
     }
 
-    fn declare(&mut self, declaration: &Rc<Declaration>) -> usize {
-        let names = |app: &App| {
-            let is_replaced = self.follows(Rule::Renames) && declaration.replaces.contains(&app.declaration.name);
-            app.declaration.name == declaration.name || is_replaced
-        };
-        let is_lost = |app: &App| {
-            let is_gone = self.head.applications.iter().all(|other| other.name != app.declaration.name);
+    fn find(&self, declaration: &Declaration) -> Option<usize> {
+        let is_replaced = |name: &String| declaration.replaces.contains(name) && self.follows(Rule::Renames);
+        self.apps.iter().position(|app| app.declaration.name == declaration.name || is_replaced(&app.declaration.name))
+    }
+
+    /// An application that Git no longer names, and whose objects are under this new name.
+    fn predecessor(&self, declaration: &Declaration) -> Option<usize> {
+        self.apps.iter().position(|app| {
+            let is_gone = self.head.applications.iter().all(|other| self.find(other) != Some(app.id));
             let had = |field| app.releases.last().is_some_and(|release| release.declaration.declares(field));
-            is_gone && declaration.settings.iter().any(|setting| had(setting.field))
-        };
-        if let Some(id) = self.apps.iter().position(names) {
-            self.apps[id].declaration = Rc::clone(declaration);
-            id
-        } else if let Some(id) = self.apps.iter().position(is_lost) {
-            self.apps[id].has_defect = true;
-            id
-        } else {
-            let deployments = vec![Deployment::default(); self.sites.len()];
-            self.apps.push(App {
-                id: self.apps.len(),
-                declaration: Rc::clone(declaration),
-                deployments,
-                ..App::default()
-            });
-            self.apps.len() - 1
+            is_gone && !app.has_defect && declaration.settings.iter().any(|setting| had(setting.field))
+        })
+    }
+
+    fn declare(&mut self, declaration: &Rc<Declaration>) -> usize {
+        let id = self.find(declaration).unwrap_or(self.apps.len());
+        if id == self.apps.len() {
+            self.apps.push(App { id, deployments: vec![Deployment::default(); self.sites.len()], ..App::default() });
         }
+        self.apps[id].declaration = Rc::clone(declaration);
+        id
     }
 
     /// A cluster that enters a stage is new there. The existing releases are rendered for it with today's labels.
@@ -109,7 +107,7 @@ impl Hub {
                 app.releases[..release.number].iter().any(|earlier| earlier.contents[cluster][field] == value)
             })
         };
-        self.follows(Rule::Reverts) && (!self.is_on_branch(release) || (0..self.sites.len()).any(is_set_back))
+        !self.is_on_branch(release) && self.follows(Rule::ForcePushes) || self.follows(Rule::Reverts) && (0..self.sites.len()).any(is_set_back)
     }
 
     /// An object that has been in several applications stays where it is until the one in Git's head has it.
@@ -146,7 +144,6 @@ impl Hub {
     pub fn restore(&mut self, head: Rc<Commit>, renderer: Value, reported: &[(Rc<Declaration>, Vec<Option<Content>>)]) {
         self.awaits_resume = true;
         self.apps.iter_mut().for_each(|app| app.first_release = app.releases.len());
-        self.head = Rc::clone(&head);
         for (declaration, contents) in reported {
             let id = self.declare(declaration);
             for (cluster, content) in contents.iter().enumerate() {

@@ -15,7 +15,7 @@ pub enum Answer {
     Restore,
     /// An approval or a retry, because a release had failed.
     Failure,
-    /// A cluster that is away, or a stage without clusters, must be left out.
+    /// A cluster that is away or broken, or a stage without clusters, must be left out.
     Skip,
     /// A retry, because a cluster is still in doubt.
     Doubt,
@@ -146,7 +146,8 @@ impl World {
             }
             Hold::Wave(Some(other)) | Hold::Doubt(other) | Hold::Untried(other) => {
                 let stage = app.deployments[other].stage?;
-                if !self.checker.is_reachable(id, other) {
+                let is_broken = self.hub.apps.iter().any(|app| app.deployments[other].trial.is_some_and(|trial| trial.is_broken));
+if is_broken || !self.checker.is_reachable(id, other) {
                     ask(Answer::Skip, stage, Command::Skip(other, number))
                 } else if matches!(hold, Hold::Doubt(_)) {
                     ask(Answer::Doubt, stage, Command::Retry(number))
