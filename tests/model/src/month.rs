@@ -42,8 +42,8 @@ pub struct Options {
     pub is_traced: bool,
     /// After the month, commits arrive faster than the waves can take them.
     pub ends_busy: bool,
-/// This cluster goes offline after the month, just before one more release.
-pub ends_offline: Option<&'static str>,
+    /// This cluster goes offline after the month, just before one more release.
+    pub ends_offline: Option<&'static str>,
 }
 
 #[must_use]
@@ -58,10 +58,10 @@ pub fn play(month: &Month, options: Options) -> Played {
         .flat_map(|app| &app.stops)
         .any(|stop| matches!(stop.cause, crate::rules::Cause::Failure(_)));
     if let Some(name) = options.ends_offline {
-player.play(Action::Disconnect(name));
-player.play(Action::Commit(Edit::Release(App::Web, tests_months::Place::Default, Quality::Good)));
-}
-let answers = player.finish();
+        player.play(Action::Disconnect(name));
+        player.play(Action::Commit(Edit::Release(App::Web, tests_months::Place::Default, Quality::Good)));
+    }
+    let answers = player.finish();
     if options.ends_busy {
         player.be_busy();
     }
@@ -277,7 +277,7 @@ impl Options {
     #[must_use]
     pub fn for_seed(seed: u64) -> Self {
         let ends_offline = CLUSTERS[..5].get(usize::try_from(seed % 25).unwrap_or_default()).copied();
-Self { ends_busy: seed.is_multiple_of(50), ends_offline, ..Self::default() }
+        Self { ends_busy: seed.is_multiple_of(50), ends_offline, ..Self::default() }
     }
 }
 

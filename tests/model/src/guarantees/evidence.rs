@@ -40,7 +40,7 @@ impl Update<'_> {
         let was_expedited = |(commit, _): &(usize, usize)| {
             self.clusters().any(|cluster| history[*commit].content(self.id, cluster)[field] == value)
         };
-        
+
         first_waves.any(|wave| soaks().any(|soak| is_enough(soak, wave)))
             || self.ledger().expedited.iter().any(was_expedited)
     }

@@ -174,8 +174,9 @@ impl Checker {
         let head = Rc::clone(self.head());
         for (records, declaration) in self.records.iter_mut().zip(&head.declarations) {
             let longest_secs = declaration.waves.iter().filter_map(|wave| wave.soak_secs).max().unwrap_or(0).max(60);
-            let connected = records.iter_mut().zip(&self.sites).filter(|(_, site)| site.is_online).map(|(record, _)| record);
-for record in connected.filter(|record| record.works()) {
+            let connected =
+                records.iter_mut().zip(&self.sites).filter(|(_, site)| site.is_online).map(|(record, _)| record);
+            for record in connected.filter(|record| record.works()) {
                 record.streak.secs = longest_secs.min(record.streak.secs + secs);
                 if record.seen.metrics == Metrics::Good {
                     record.streak.with_good_metrics_secs =
@@ -314,7 +315,7 @@ impl Record {
     fn see(&mut self, seen: Seen) {
         self.seen = seen;
         self.has_ever_failed |= seen.metrics == Metrics::Bad;
-let Some(content) = self.content else { return };
+        let Some(content) = self.content else { return };
         if self.works() {
             self.keep_streak();
             self.broken_with.remove(&content);
@@ -324,7 +325,7 @@ let Some(content) = self.content else { return };
             return;
         }
         self.streak = Soak::default();
-if matches!(seen.verdict, Verdict::Failing | Verdict::Undone) {
+        if matches!(seen.verdict, Verdict::Failing | Verdict::Undone) {
             self.has_ever_failed = true;
             self.broken_with.insert(content);
         }

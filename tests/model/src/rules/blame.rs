@@ -22,13 +22,12 @@ impl Hub {
                 let secs = if self.sites[cluster].is_online { secs } else { 0 };
                 let turns = self.turns(app, turn.release).chain(self.turns(app, app.newest()));
                 let longest_secs = turns.map(Turn::own_soak_secs).max().unwrap_or(0);
-                if trial.verdict != Verdict::Passing || self.is_in_doubt(app, cluster) {
-                    trial.passing_secs = 0;
-                } else if turn.is_on_course(cluster) {
+                if trial.verdict == Verdict::Passing && turn.is_on_course(cluster) {
                     trial.passing_secs = longest_secs.min(trial.passing_secs + secs);
                 }
-                let blamed_secs = turn.wave().grace_secs.min(trial.blamed_secs + secs);
-                trial.blamed_secs = if self.is_blamed(app, cluster) { blamed_secs } else { 0 };
+                if self.is_blamed(app, cluster) {
+                    trial.blamed_secs = turn.wave().grace_secs.min(trial.blamed_secs + secs);
+                }
                 self.apps[id].deployments[cluster].trial = Some(trial);
             }
         }
@@ -48,15 +47,26 @@ impl Hub {
             let app = &self.apps[id];
             let Some(mut trial) = app.deployments[cluster].trial else { continue };
             let Some(turn) = self.judge_of(app, cluster) else { continue };
+            if trial.verdict != Verdict::Passing || self.is_in_doubt(app, cluster) {
+                trial.passing_secs = 0;
+            }
+            if !self.is_blamed(app, cluster) {
+                trial.blamed_secs = 0;
+            }
             let is_clean = trial.verdict == Verdict::Passing && turn.is_on_course(cluster);
             let passes = !trial.has_passed && is_clean && trial.passing_secs >= turn.soak_secs(cluster);
             let is_convicted = trial.blamed_secs >= turn.wave().grace_secs && self.is_blamed(app, cluster);
             let works = |other: usize| self.apps[other].deployments[cluster].verdict() == Some(Verdict::Passing);
-let unseen = app.deployments[cluster].unseen_beside.iter().copied().filter(|other| !works(id) || !works(*other)).collect();
-let App { deployments, proven, .. } = &mut self.apps[id];
+            let unseen = app.deployments[cluster]
+                .unseen_beside
+                .iter()
+                .copied()
+                .filter(|other| !works(id) || !works(*other))
+                .collect();
+            let App { deployments, proven, .. } = &mut self.apps[id];
             let deployment = &mut deployments[cluster];
             deployment.unseen_beside = unseen;
-let is_way_back = trial.version.release.is_none() && is_clean;
+            let is_way_back = trial.version.release.is_none() && is_clean;
             if (passes || is_way_back) && deployment.worked.last() != Some(&trial.version) {
                 deployment.worked.push(trial.version);
             }
@@ -101,7 +111,7 @@ let is_way_back = trial.version.release.is_none() && is_clean;
                 continue;
             }
             let is_running = !trial.has_passed || deployment.unseen_beside.contains(&broken.id);
-if is_running || is_needed && trial.verdict != Verdict::Passing {
+            if is_running || is_needed && trial.verdict != Verdict::Passing {
                 running.push(app.id);
             } else if trial.version.release.is_some_and(|number| !app.has_finished(number, stage)) {
                 recent.push(app.id);

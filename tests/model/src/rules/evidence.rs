@@ -11,7 +11,11 @@ impl Turn<'_> {
         let is_needed = |cluster: &Cluster| self.is_available(*cluster) || !self.hub.follows(Rule::LeavesAbsent);
         let mut unfinished = self.members().filter(is_needed).filter(|cluster| !self.is_done(*cluster));
         if let Some(cluster) = unfinished.find(|cluster| !self.has_failed(*cluster)) {
-            return Some(if self.hub.is_in_doubt(self.app, cluster) { Hold::Doubt(cluster) } else { Hold::Wave(Some(cluster)) });
+            return Some(if self.hub.is_in_doubt(self.app, cluster) {
+                Hold::Doubt(cluster)
+            } else {
+                Hold::Wave(Some(cluster))
+            });
         }
         let changed: Vec<Cluster> = self.changed().collect();
         let has_witness = self.members().any(|cluster| changed.contains(&cluster) && self.is_done(cluster));
@@ -21,7 +25,10 @@ impl Turn<'_> {
         let stage = self.wave().stage;
         let is_in_stage =
             |cluster: Cluster| self.hub.sites[cluster].is_managed && self.deployment(cluster).stage == Some(stage);
-        if stage + 1 < self.release.stages.len() && !(0..self.hub.sites.len()).any(is_in_stage) && self.hub.follows(Rule::EmptyStages) {
+        if stage + 1 < self.release.stages.len()
+            && !(0..self.hub.sites.len()).any(is_in_stage)
+            && self.hub.follows(Rule::EmptyStages)
+        {
             return Some(Hold::EmptyStage);
         }
         self.earlier_doubt().or_else(|| self.own_doubt()).map(Hold::Doubt)

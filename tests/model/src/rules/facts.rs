@@ -113,8 +113,8 @@ pub struct Deployment {
     /// The release that last failed here or was replaced while in doubt, until a trial passes.
     pub trouble: Option<Number>,
     /// The applications that have not been seen to work beside the last update.
-pub unseen_beside: BTreeSet<usize>,
-pub skipped_through: Option<Number>,
+    pub unseen_beside: BTreeSet<usize>,
+    pub skipped_through: Option<Number>,
     pub is_unconfirmed: bool,
 }
 

@@ -15,11 +15,11 @@ impl Hub {
             app.declaration = Rc::new(Declaration { settings: Vec::new(), ..(*app.declaration).clone() });
         }
         for declaration in &head.applications {
-match (self.find(declaration), self.predecessor(declaration)) {
-(None, Some(id)) => self.apps[id].has_defect = true,
-_ => drop(self.declare(declaration)),
-}
-}
+            match (self.find(declaration), self.predecessor(declaration)) {
+                (None, Some(id)) => self.apps[id].has_defect = true,
+                _ => drop(self.declare(declaration)),
+            }
+        }
         for id in 0..self.apps.len() {
             if !self.apps[id].has_defect {
                 (0..self.sites.len()).for_each(|cluster| self.place(id, cluster));
@@ -107,7 +107,8 @@ _ => drop(self.declare(declaration)),
                 app.releases[..release.number].iter().any(|earlier| earlier.contents[cluster][field] == value)
             })
         };
-        !self.is_on_branch(release) && self.follows(Rule::ForcePushes) || self.follows(Rule::Reverts) && (0..self.sites.len()).any(is_set_back)
+        !self.is_on_branch(release) && self.follows(Rule::ForcePushes)
+            || self.follows(Rule::Reverts) && (0..self.sites.len()).any(is_set_back)
     }
 
     /// An object that has been in several applications stays where it is until the one in Git's head has it.

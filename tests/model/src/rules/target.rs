@@ -60,9 +60,9 @@ impl Hub {
             let is_slow = self.judge_of(app, cluster).is_some_and(|turn| turn.is_slow(cluster));
             let was_in_doubt = is_slow || self.is_in_doubt(app, cluster);
             let neighbours = self.apps.iter().filter(|other| other.deployments[cluster].trial.is_some());
-let unseen = if is_return { BTreeSet::new() } else { neighbours.map(|other| other.id).collect() };
-let deployment = &mut self.apps[id].deployments[cluster];
-deployment.unseen_beside = unseen;
+            let unseen = if is_return { BTreeSet::new() } else { neighbours.map(|other| other.id).collect() };
+            let deployment = &mut self.apps[id].deployments[cluster];
+            deployment.unseen_beside = unseen;
             if was_in_doubt {
                 deployment.doubted.insert(deployment.content());
                 deployment.trouble = deployment.release().or(Some(0));

@@ -146,8 +146,9 @@ impl World {
             }
             Hold::Wave(Some(other)) | Hold::Doubt(other) | Hold::Untried(other) => {
                 let stage = app.deployments[other].stage?;
-                let is_broken = self.hub.apps.iter().any(|app| app.deployments[other].trial.is_some_and(|trial| trial.is_broken));
-if is_broken || !self.checker.is_reachable(id, other) {
+                let is_broken =
+                    self.hub.apps.iter().any(|app| app.deployments[other].trial.is_some_and(|trial| trial.is_broken));
+                if is_broken || !self.checker.is_reachable(id, other) {
                     ask(Answer::Skip, stage, Command::Skip(other, number))
                 } else if matches!(hold, Hold::Doubt(_)) {
                     ask(Answer::Doubt, stage, Command::Retry(number))
