@@ -122,7 +122,7 @@ impl Shop {
     /// Scales a workload to updated Pods with these container statuses. `NAME-N` runs on `nodeN`.
     pub(super) fn pods(&mut self, name: &str, containers: &[Json]) -> &mut Self {
         let labels = json!({"pod-template-hash": name, "controller-revision-hash": name});
-        let metadata = json!({"name": format!("set-{name}"), "namespace": "shop", "uid": name, "labels": labels, "ownerReferences": [{"uid": name}]});
+        let metadata = json!({"name": format!("set-{name}"), "namespace": "shop", "uid": name, "labels": labels, "ownerReferences": [{"apiVersion": "apps/v1", "uid": name}]});
         for kind in ["ReplicaSet", "ControllerRevision"] {
             self.world.put(json!({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata}));
         }
