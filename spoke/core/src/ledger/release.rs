@@ -30,6 +30,9 @@ pub struct Release {
     pub foreign_services: Vec<ForeignService>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub open_ports: Vec<OpenPorts>,
+    /// The CronJob or resource of another bundle whose Jobs the API server has refused since the last proven release.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocked: Option<Identity>,
     /// Set if the bundle has Helm hooks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub helm_release: Option<HelmRelease>,
@@ -147,6 +150,17 @@ pub struct CronJobRuns {
     pub was_failing: bool,
     /// A Job that counts has finished.
     pub has_run: bool,
+    /// The newest Job that a resource's operator has deleted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_deleted: Option<FinishedJob>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinishedJob {
+    pub name: String,
+    /// In Unix seconds.
+    pub created_at: u64,
+    pub failure: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

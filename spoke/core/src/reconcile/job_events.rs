@@ -45,6 +45,8 @@ pub(super) struct JobContext<'a> {
     /// When the release last had objects to apply or prune. An earlier Event must not hold up the change that ends its cause.
     pub(super) written_at: u64,
     pub(super) is_judging: bool,
+    /// A watching release is on record for having blocked its Jobs, so a refusal at the first scan is not from before that.
+    pub(super) was_blocked: bool,
 }
 
 #[derive(Debug, Default)]

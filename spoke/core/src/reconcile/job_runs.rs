@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 use super::job_events::{EventCheck, EventScan};
 use super::outages::Outages;
-use crate::ledger::release::CronJobRuns;
+use crate::ledger::release::{CronJobRuns, FinishedJob};
 
 /// The reasons of the Event with which the Job controller gives up.
 const FAILURE_REASONS: [&str; 5] =
@@ -19,8 +19,6 @@ const FAILURE_REASONS: [&str; 5] =
 #[derive(Debug, Default)]
 pub(crate) struct JobCheck {
     failure: Option<FailedRuns>,
-    /// The newest Job that has been deleted.
-    last_deleted: Option<FinishedJob>,
     pub(super) events: EventCheck,
 }
 
@@ -40,13 +38,6 @@ pub(super) struct JobScan {
     /// The name and scheduled time of a CronJob's last Job, if that may have been deleted between two reads.
     unseen: Option<(String, u64)>,
     pub(super) events: EventScan,
-}
-
-#[derive(Clone, Debug)]
-struct FinishedJob {
-    name: String,
-    created_at: u64,
-    failure: Option<String>,
 }
 
 pub(super) fn created_at(object: &Json) -> u64 {
@@ -155,7 +146,7 @@ impl JobScan {
         let until = changed_at.unwrap_or(u64::MAX);
         let was_failing =
             self.last_finished(until).is_some_and(|job| job.failure.is_some()) || self.events.has_refused_job(until);
-        CronJobRuns { was_failing, counted_after: changed_at, has_run: false }
+        CronJobRuns { was_failing, counted_after: changed_at, has_run: false, last_deleted: None }
     }
 
     fn last_finished(&self, until: u64) -> Option<&FinishedJob> {
@@ -195,14 +186,14 @@ impl JobCheck {
     }
 
     /// Adds the newest deleted Job to a scan. Once the release is no longer judged, deleting a failed Job ends its failure.
-    pub(super) fn add_deleted(&mut self, scan: &mut JobScan, is_judging: bool) {
+    pub(super) fn add_deleted(&mut self, scan: &mut JobScan, runs: &mut CronJobRuns, is_judging: bool) {
         for job in scan.deleted.drain(..) {
-            if self.last_deleted.as_ref().is_none_or(|last| last.created_at < job.created_at) {
-                self.last_deleted = Some(job);
+            if runs.last_deleted.as_ref().is_none_or(|last| last.created_at < job.created_at) {
+                runs.last_deleted = Some(job);
             }
         }
         if is_judging {
-            scan.finished.extend(self.last_deleted.clone());
+            scan.finished.extend(runs.last_deleted.clone());
         } else {
             self.failure.take_if(|failure| scan.finished.iter().all(|job| job.created_at != failure.last_created_at));
         }

@@ -70,6 +70,8 @@ pub(super) struct Neighbours {
     /// What those releases change, and when one of them last had objects to apply or prune.
     pub(super) admission: AdmissionScope,
     pub(super) written_at: Option<u64>,
+    /// The owners whose Jobs those releases are on record for having blocked.
+    pub(super) suspects: Vec<Identity>,
 }
 
 impl Neighbours {
@@ -88,12 +90,14 @@ pub(super) fn follow_watchers(bundles: &mut Bundles, name: &str) {
     let mut watchers = std::mem::take(&mut bundle.release.neighbours.watchers);
     let mut admission = AdmissionScope::default();
     let mut written_at = None;
+    let mut suspects = Vec::new();
     watchers.retain(|other, _| {
         let Some(release) = bundles.get(other).map(|other| &other.release) else { return false };
         let Some(reach) = &release.neighbours.reach else { return false };
         if !reach.admission.0.is_empty() {
             admission.0.extend(reach.admission.0.iter().cloned());
             written_at = written_at.max(release.written_at);
+            suspects.extend(release.state.blocked.clone());
         }
         true
     });
@@ -101,6 +105,7 @@ pub(super) fn follow_watchers(bundles: &mut Bundles, name: &str) {
         neighbours.watchers = watchers;
         neighbours.admission = admission;
         neighbours.written_at = written_at;
+        neighbours.suspects = suspects;
     }
 }
 
@@ -111,9 +116,15 @@ pub(super) fn watch_others(
     store: &LedgerStore,
     name: &str,
     watches_all: bool,
+    now: u64,
 ) {
     let blocked = find_blocked(bundles, name);
-    let Some(release) = bundles.get_mut(name).map(|bundle| &mut bundle.release) else { return };
+    let Some(bundle) = bundles.get_mut(name) else { return };
+    if let Some(problem) = blocked.as_ref().filter(|problem| problem.object != bundle.release.state.blocked) {
+        bundle.release.state.blocked.clone_from(&problem.object);
+        bundle.mark_unsaved(now);
+    }
+    let release = &mut bundle.release;
     // A refusal is followed until it ends.
     let reach = (release.is_soaking || blocked.is_some()).then(|| Reach {
         release: release.state.id,

@@ -87,11 +87,14 @@ impl OwnedWorkloads {
             let created_at = self.jobs_created_at.get(&identity).copied().filter(|_| self.changed_at.is_none());
             found.jobs.add_failing(&identity.name, created_at, cause);
         }
-        if self.changed_at.is_some() {
-            self.jobs.add_deleted(&mut found.jobs, context.is_judging);
-        }
         let runs = if self.is_bystander { &mut self.bystander_runs } else { &mut owner.cron_job };
-        let runs = runs.get_or_insert_with(|| Box::new(found.jobs.baseline(self.changed_at)));
+        let runs = runs.get_or_insert_with(|| match context.was_blocked {
+            true => Box::new(CronJobRuns { counted_after: Some(0), ..CronJobRuns::default() }),
+            false => Box::new(found.jobs.baseline(self.changed_at)),
+        });
+        if self.changed_at.is_some() {
+            self.jobs.add_deleted(&mut found.jobs, runs, context.is_judging);
+        }
         if !context.is_changed {
             // Such an owner is judged only by whether its Jobs can start.
             found.jobs.ignore_failed_jobs();

@@ -118,6 +118,7 @@ impl Bundle {
         } else if self.release.stored.is_some()
             || self.release.state.rollback.is_some()
             || self.release.state.helm_release.is_some()
+            || self.release.state.blocked.is_some()
             || self.has_hook_results()
             || self.objects.values().any(has_content)
         {
@@ -173,6 +174,7 @@ impl Bundle {
         self.release.baseline_deadline = None;
         if needs_baseline {
             self.release.admission = AdmissionScope::default();
+            self.release.state.blocked = None;
         }
         self.release.outages.on_new_release();
         self.release.failed_log.take_if(|_| rollback.is_none());

@@ -171,6 +171,7 @@ fn operators_deleted_job_fails_the_release_until_a_later_one_does_not_fail() {
                 .is(Failing, cause)
                 .after(600)
                 .is(Failing, "has been deleted");
+            shop.restart().after(30).is(Failing, cause).after(200);
             shop.run_and_delete_job("main", failed.clone()).is_crashing(cause);
             shop.run_and_delete_job("main", retry).is(Passing, "").after(600).is(Passing, "");
         }
@@ -206,6 +207,7 @@ fn release_that_blocks_a_cron_job_of_another_bundle_holds_its_soak() {
     let mut shop = Shop::new(&[config("settings", "1")]);
     shop.add_neighbour(&[cron_job(1)], false).release(&[config("settings", "1"), quota()]);
     shop.refuse_job().after(20).is(Pending, "cannot create a Job: exceeded quota");
+    shop.restart().after(30).is(Pending, "exceeded quota");
     shop.end_rollout().after(120).is(Pending, "exceeded quota");
     shop.assign(&[config("settings", "1")], permit(1), Some(Rollback::default())).after(60).is(Passing, "");
     assert!(shop.world.report(OTHER).is_passing());

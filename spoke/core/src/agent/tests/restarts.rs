@@ -35,7 +35,7 @@ fn installed() -> Shop {
 #[test]
 fn restarts_of_an_unchanged_workload_fail_the_release() {
     let mut shop = installed();
-    restart_after(shop.release(&objects("2")), "worker-0", 60).after(30).is(Passing, NOTE);
+    restart_after(shop.release(&objects("2")), "worker-0", 60).after(30).is(Pending, "exit code 1");
     restart_after(&mut shop, "worker-0", 30).after(30).is(Failing, "Pod worker-0, container app");
     assert!(!shop.world.report(SHOP).has_crashing_update(), "the other Pod works, so the node may be at fault");
     shop.assign(&objects("1"), permit(0), Some(Rollback::default())).after(150).is(Passing, "");
@@ -44,10 +44,12 @@ fn restarts_of_an_unchanged_workload_fail_the_release() {
 
 #[test]
 fn one_early_restart_of_an_unchanged_workload_pauses_the_soak() {
-    let mut shop = installed();
-    let young = running(shop.now(), true);
-    shop.pods("worker", &[young]).release(&objects("2"));
-    restart_after(&mut shop, "worker-0", 60).after(30).is(Pending, "exit code 1").after(150).is(Passing, NOTE);
+    for age_secs in [0, 86_400] {
+        let mut shop = installed();
+        let container = running(shop.now() - age_secs, true);
+        shop.pods("worker", &[container]).release(&objects("2"));
+        restart_after(&mut shop, "worker-0", 60).after(30).is(Pending, "exit code 1").after(150).is(Passing, NOTE);
+    }
 }
 
 #[test]

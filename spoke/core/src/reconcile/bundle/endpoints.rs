@@ -225,7 +225,8 @@ fn compare_ports(bundle: &Bundle, identity: &Identity, slices: &[Arc<Json>]) -> 
     let targets = ports::targets(slices, &pods);
     let mut numeric = targets.clone();
     numeric.retain(|name, _| !service.has_named_target(name));
-    if bundle.release.ports.has_proved(identity, numeric.values().map(|target| target.number)) {
+    let tried = &bundle.release.ports;
+    if tried.is_refused(identity) || tried.has_proved(identity, numeric.values().map(|target| target.number)) {
         return (targets, None);
     }
     let mismatch = object.baseline.port_targets.as_ref().and_then(|before| ports::mismatch(before, &numeric, &pods));

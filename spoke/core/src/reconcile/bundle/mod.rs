@@ -94,7 +94,7 @@ impl<'a> BundleReconciler<'a> {
             }
         }
         let watches_all = self.notice.is_some_and(|notice| notice.watches_all);
-        neighbours::watch_others(self.bundles, self.queue, self.env.store, self.name, watches_all);
+        neighbours::watch_others(self.bundles, self.queue, self.env.store, self.name, watches_all, self.now);
         let down = dependencies::down(self.bundles, self.env.store, self.name);
         if let Some(bundle) = self.bundles.get_mut(self.name).filter(|_| self.ledger.is_assigned(self.name)) {
             outages::observe(bundle, down, self.env.cx.time());

@@ -153,6 +153,7 @@ impl Monitor<'_> {
                 changes_admission: scopes.iter().any(|scope| scope.covers(&identity.namespace)),
                 written_at,
                 is_judging,
+                was_blocked: is_bystander && bundle.release.neighbours.suspects.contains(&identity),
             };
             let before = (baseline.cron_job.clone(), baseline.unchecked.clone());
             if was_applied {

@@ -178,6 +178,17 @@ impl Inspector<'_> {
         )
     }
 
+    /// A container from before the release that has exited soon after it, and has not run for long since.
+    pub(super) fn early_exit(&self, released_at: u64) -> Option<Finding> {
+        self.containers().filter(|container| container.must_keep_running).find_map(|container| {
+            let exit = container.status.last_state.terminated.as_ref().filter(|exit| !exit.was_lost_with_its_node())?;
+            let run =
+                exit.finished_at.0?.checked_sub(released_at).filter(|run| *run < limits::CRASH_RECOVERY_SECS_MAX)?;
+            let running = self.now?.saturating_sub(container.status.state.running.as_ref()?.started_at.0?);
+            (running < recovery_secs(run)).then(|| self.exit(&container, exit, false))
+        })
+    }
+
     /// A replacement for an evicted Pod is a restart by other means.
     pub(super) fn eviction_loop(&self, evictions: u32) -> Finding {
         let cause = Cause::CrashLoop { is_out_of_memory: false };
@@ -238,10 +249,8 @@ impl Inspector<'_> {
             return (is_failure(&exit) && !is_stopped_sidecar).then(|| self.exit(container, exit, is_repeated));
         }
         let running_secs = self.now?.saturating_sub(state.running.as_ref()?.started_at.0.unwrap_or(0));
-        let is_recent = |exit: &&ContainerExit| {
-            let recovery = |run: u64| (2 * run + limits::CRASH_RECOVERY_SECS_MIN).min(limits::CRASH_RECOVERY_SECS_MAX);
-            short_run_secs(exit).is_some_and(|run| running_secs < recovery(run))
-        };
+        let is_recent =
+            |exit: &&ContainerExit| short_run_secs(exit).is_some_and(|run| running_secs < recovery_secs(run));
         match last_exit.filter(is_recent) {
             Some(exit) => {
                 let is_recovering = container.status.ready && running_secs >= limits::CRASH_FRESH_SECS;
@@ -367,4 +376,9 @@ fn run_secs(exit: &ContainerExit) -> Option<u64> {
     let started = exit.started_at.0.filter(|started| *started > 0);
     let secs = started.zip(exit.finished_at.0).map_or(0, |(started, finished)| finished.saturating_sub(started));
     (!exit.was_lost_with_its_node()).then_some(secs)
+}
+
+/// How long a container must run to make up for an exit after this long.
+fn recovery_secs(run_secs: u64) -> u64 {
+    (2 * run_secs + limits::CRASH_RECOVERY_SECS_MIN).min(limits::CRASH_RECOVERY_SECS_MAX)
 }

@@ -17,6 +17,8 @@ type Counts = BTreeMap<String, u32>;
 pub(crate) struct Restarts {
     /// `None` until the first read of this release.
     earlier: Option<Counts>,
+    /// When that read was, in Unix seconds.
+    first_read_at: Option<u64>,
     /// `None` until the first read since the last proven release.
     was_restarting: Option<bool>,
     pub(crate) has_restarted: bool,
@@ -27,6 +29,7 @@ pub(crate) struct Restarts {
 pub(crate) struct RestartScan {
     /// `None` unless restarts count against the release.
     earlier: Option<Counts>,
+    first_read_at: Option<u64>,
     counts: Counts,
     has_recent_exit: bool,
 }
@@ -48,12 +51,13 @@ impl Restarts {
 
     pub(crate) fn start_scan(&self) -> RestartScan {
         let earlier = if self.was_restarting() { None } else { self.earlier.clone() };
-        RestartScan { earlier, counts: Counts::new(), has_recent_exit: false }
+        RestartScan { earlier, first_read_at: self.first_read_at, counts: Counts::new(), has_recent_exit: false }
     }
 
     pub(crate) fn finish_scan(&mut self, scan: &RestartScan, facts: &PodFacts) {
         // Planned exits raise the restart count too.
         self.was_restarting.get_or_insert(scan.has_recent_exit || facts.planned_run_secs.is_some());
+        self.first_read_at = scan.first_read_at;
         let earlier = self.earlier.get_or_insert_with(|| scan.counts.clone());
         self.has_restarted |= scan.counts.iter().any(|(uid, count)| Some(count) > earlier.get(uid));
     }
@@ -62,6 +66,7 @@ impl Restarts {
 impl RestartScan {
     /// `now` is in Unix seconds.
     pub(super) fn add(&mut self, pod: &Pod, now: u64) {
+        self.first_read_at.get_or_insert(now);
         let states = containers(pod).flat_map(|container| [&container.state, &container.last_state]);
         let mut exits = states.filter_map(|state| state.terminated.as_ref()?.finished_at.0);
         let count = restart_count(pod);
@@ -69,6 +74,11 @@ impl RestartScan {
             self.counts.insert(pod.metadata.uid.clone(), count);
             self.has_recent_exit |= exits.any(|at| now < at + limits::SLOW_CRASH_RUN_SECS_MAX);
         }
+    }
+
+    /// The time from which exits count against the release, if they do.
+    pub(super) fn counts_from(&self) -> Option<u64> {
+        self.earlier.as_ref().and(self.first_read_at)
     }
 
     /// Whether the Pod has restarted often enough since the release for a slow crash loop.

@@ -131,6 +131,9 @@ impl PodScan {
         if finding.is_none() && counts_slow_crashes && is_updated {
             finding = inspector.slow_crash_loop();
         }
+        if let Some(released_at) = self.restarts.as_ref().and_then(RestartScan::counts_from) {
+            finding = finding.or_else(|| inspector.early_exit(released_at));
+        }
         if !pod.has_ended() {
             self.add_facts(pod, finding.as_ref(), is_updated, now);
         }
