@@ -42,7 +42,8 @@ fn sweep(months: impl Iterator<Item = (u64, Month)>) -> bool {
         let played = month::play(&month, options);
         count += 1;
         with_failure += usize::from(played.has_failure);
-        let has_asked = played.answers.contains_key(&Answer::Failure) || played.answers.contains_key(&Answer::Doubt);
+        let has_asked =
+            [Answer::Failure, Answer::Doubt, Answer::Broken].iter().any(|answer| played.answers.contains_key(answer));
         fixed_by_git += usize::from(played.has_failure && !has_asked);
         for (answer, times) in played.answers {
             let (months, total) = answers.entry(answer).or_default();
@@ -67,8 +68,8 @@ fn print_shrunk(seed: u64, month: Month, options: Options, what: &str) {
     let month = shrink(month, |month| month::play(month, options).breach.is_some_and(|breach| breach.what == what));
     let played = month::play(&month, Options { is_traced: true, ..options });
     println!("month {seed}: {:?}\n{}", played.breach, serde_json::to_string(&month).unwrap_or_default());
-    let first_action = played.trace.iter().rposition(|line| line.contains(" c0 [") && line.contains("gets"));
-    println!("{}\n", played.trace[first_action.unwrap_or(0)..].join("\n"));
+
+    println!("{}\n", played.trace.join("\n"));
 }
 
 fn search_fleet(fleet: usize, depth: u8) -> Result<bool, Box<dyn Error>> {

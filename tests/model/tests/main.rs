@@ -36,6 +36,11 @@ fn events_of_a_platform_team() {
 }
 
 #[test]
+fn situations_of_a_fresh_writer() {
+    play_cases(include_str!("../cases/situations.txt"));
+}
+
+#[test]
 fn changes_to_the_rules_stay_needed() {
     play_cases(include_str!("../cases/rules.txt"));
 }

@@ -122,7 +122,8 @@ impl Update<'_> {
             require(!is_gated || !members().any(is_slow), "a release goes on while an earlier wave's metrics are bad")?;
         }
         let record = self.record(self.cluster);
-        let has_something_to_lose = record.content.is_some() && !record.has_ever_failed;
+        let has_something_to_lose = record.content.is_some()
+            && self.checker.records.iter().all(|records| !records[self.cluster].has_ever_failed);
         let is_victim = |other: &Cluster| {
             let harm = self
                 .record(*other)

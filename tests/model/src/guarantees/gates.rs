@@ -44,7 +44,10 @@ impl Update<'_> {
     fn is_own_wave(self) -> bool {
         let is_planned = |other: &Cluster| {
             let is_counted = self.is_member(*other) && self.is_novel_in(*other) && self.is_novel_in(self.cluster);
-            *other != self.cluster && is_counted && self.record(*other).disturbed_at < Some(self.commit)
+            *other != self.cluster
+                && is_counted
+                && self.record(*other).disturbed_at < Some(self.commit)
+                && self.record(*other).commit == Some(self.commit)
         };
         match self.wave().take {
             Some(take) => {

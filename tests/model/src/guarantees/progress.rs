@@ -59,8 +59,9 @@ impl Checker {
         let count = self.history[commit].declarations[id].waves.len();
         let mut waves = (0..count).map(|index| Update { checker: self, id, cluster, commit, content, index });
         let has_witness = waves.any(|wave| {
-            let is_witness =
-                |other: Cluster| wave.is_member(other) && wave.has_soaked(other) && wave.is_novel_in(other);
+            let is_witness = |other: Cluster| {
+                other != cluster && wave.is_member(other) && wave.has_soaked(other) && wave.is_novel_in(other)
+            };
             wave.is_member(cluster) && wave.clusters().any(is_witness)
         });
         let record = &self.records[id][cluster];

@@ -31,7 +31,7 @@ impl Turn<'_> {
         {
             return Some(Hold::EmptyStage);
         }
-        self.earlier_doubt().or_else(|| self.own_doubt()).map(Hold::Doubt)
+        self.earlier_doubt().or_else(|| self.own_doubt(false)).map(Hold::Doubt)
     }
 
     /// Whether the cluster can try the release now.
@@ -146,12 +146,21 @@ impl Turn<'_> {
         self.deployment(cluster).trial.is_some_and(|trial| trial.metrics == Metrics::Bad) && self.is_gated(cluster)
     }
 
-    /// One of the wave's troubled clusters, if they exceed the failure budget. They go first, and the others wait.
-    pub(super) fn own_doubt(self) -> Option<Cluster> {
+    /// One of the wave's troubled clusters, if they exceed the failure budget. They go first, and the others wait. For a
+    /// cluster that is troubled itself, only those count in which this release is already failing.
+    pub(super) fn own_doubt(self, goes_first: bool) -> Option<Cluster> {
         if self.stage().is_expedited || !self.hub.follows(Rule::TroubledFirst) {
             return None;
         }
-        self.members().filter(|cluster| self.is_troubled(*cluster)).nth(self.budget())
+        let is_failing = |cluster: Cluster| {
+            let deployment = self.deployment(cluster);
+            let has_tried =
+                deployment.release() == Some(self.release.number) && deployment.verdict() != Some(Verdict::Starting);
+            has_tried && self.hub.is_in_doubt(self.app, cluster)
+        };
+        self.members()
+            .filter(|cluster| self.is_troubled(*cluster) && (!goes_first || is_failing(*cluster)))
+            .nth(self.budget())
     }
 
     /// The cluster is failing, or the last release failed there, and it has yet to show that this one works.

@@ -59,8 +59,8 @@ impl Hub {
             };
             let is_slow = self.judge_of(app, cluster).is_some_and(|turn| turn.is_slow(cluster));
             let was_in_doubt = is_slow || self.is_in_doubt(app, cluster);
-            let neighbours = self.apps.iter().filter(|other| other.deployments[cluster].trial.is_some());
-            let unseen = if is_return { BTreeSet::new() } else { neighbours.map(|other| other.id).collect() };
+
+            let unseen = if is_return { BTreeSet::new() } else { (0..self.apps.len()).collect() };
             let deployment = &mut self.apps[id].deployments[cluster];
             deployment.unseen_beside = unseen;
             if was_in_doubt {
@@ -185,7 +185,7 @@ impl Turn<'_> {
         }
         // An empty cluster has nothing to lose by taking what its wave has passed.
         let is_at_risk = self.deployment(cluster).trial.is_some() || !self.has_passed();
-        let own_doubt = if is_at_risk && !self.is_troubled(cluster) { self.own_doubt() } else { None };
+        let own_doubt = if is_at_risk { self.own_doubt(self.is_troubled(cluster)) } else { None };
         let needs_window = self.wave().has_windows && !self.stage().is_expedited && self.hub.follows(Rule::Windows);
         if self.is_skipped(cluster) {
             Some(Hold::Skipped)

@@ -15,16 +15,19 @@ pub enum Answer {
     Restore,
     /// An approval or a retry, because a release had failed.
     Failure,
-    /// A cluster that is away or broken, or a stage without clusters, must be left out.
+    /// A cluster that is away, or a stage without clusters, must be left out.
     Skip,
     /// A retry, because a cluster is still in doubt.
     Doubt,
+    /// A broken cluster must be left out, because two applications wait for each other there.
+    Broken,
 }
 
 pub type Answers = BTreeMap<Answer, usize>;
 
 const ANSWERS_MAX: usize = 60;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
 struct Question {
     answer: Answer,
     id: usize,
@@ -88,9 +91,18 @@ impl World {
     }
 
     fn answer_all(&mut self, answers: &mut Answers) {
+        let mut given: Vec<Question> = Vec::new();
         for _ in 0..ANSWERS_MAX {
             self.settle_through_windows();
-            let Some(question) = self.questions().into_iter().min_by_key(|question| question.answer) else { break };
+            // An answer that has not helped makes way for the others.
+            let repeats = |question: &Question| {
+                given.iter().filter(|old| old.answer != Answer::Approval && *old == question).count()
+            };
+            let Some(question) =
+                self.questions().into_iter().min_by_key(|question| (repeats(question), question.answer))
+            else {
+                break;
+            };
             if self.checker.breach.is_some() {
                 return;
             }
@@ -98,6 +110,7 @@ impl World {
                 self.checker.hear_skip_advice(question.id, cluster, self.commit_of(question.id, release));
             }
             *answers.entry(question.answer).or_default() += 1;
+            given.push(question);
             self.run(question.id, question.stage, question.command);
         }
         self.checker.at_end();
@@ -129,7 +142,9 @@ impl World {
             Hold::EmptyStage => ask(Answer::Skip, stage + 1, Command::Hotfix(number)),
             Hold::Paused => ask(Answer::OwnStop, stage, Command::Resume),
             Hold::Recovery if !self.hub.awaits_resume => ask(Answer::Restore, stage, Command::Resume),
-            Hold::Skipped => ask(Answer::OwnStop, stage, Command::Retry(number)),
+            Hold::Skipped if self.checker.is_reachable(id, cluster) => {
+                ask(Answer::OwnStop, stage, Command::Retry(number))
+            }
             Hold::Stopped => {
                 let mut stops = app.stops.iter().filter(|stop| stop.stage == stage && stop.lifted_from.is_none());
                 let is_own = stops.next_back().is_some_and(|stop| matches!(stop.cause, Cause::Person { .. }));
@@ -148,8 +163,10 @@ impl World {
                 let stage = app.deployments[other].stage?;
                 let is_broken =
                     self.hub.apps.iter().any(|app| app.deployments[other].trial.is_some_and(|trial| trial.is_broken));
-                if is_broken || !self.checker.is_reachable(id, other) {
+                if !self.checker.is_reachable(id, other) {
                     ask(Answer::Skip, stage, Command::Skip(other, number))
+                } else if is_broken {
+                    ask(Answer::Broken, stage, Command::Skip(other, number))
                 } else if matches!(hold, Hold::Doubt(_)) {
                     ask(Answer::Doubt, stage, Command::Retry(number))
                 } else {
