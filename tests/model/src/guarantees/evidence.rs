@@ -108,7 +108,7 @@ impl Update<'_> {
             let is_broken = |cluster: &Cluster| {
                 let record = self.record(*cluster);
                 is_same_stage && record.seen.verdict == Verdict::Failing
-                    || record.broken_with.iter().any(|content| self.gives(*cluster, *content))
+                    || record.broken_with.contains(&self.checker.history[self.commit].content(self.id, *cluster))
             };
             require(
                 members().filter(is_broken).count() <= wave.budget(),
@@ -116,7 +116,8 @@ impl Update<'_> {
             )?;
             let is_slow = |cluster: Cluster| {
                 let seen = self.record(cluster).seen;
-                seen.metrics == Metrics::Bad && self.gives(cluster, seen.content.unwrap_or_default())
+                seen.metrics == Metrics::Bad
+                    && seen.content == Some(self.checker.history[self.commit].content(self.id, cluster))
             };
             let is_gated = wave.wave().has_metric_gate && !wave.is_expedited();
             require(!is_gated || !members().any(is_slow), "a release goes on while an earlier wave's metrics are bad")?;

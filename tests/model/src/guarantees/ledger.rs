@@ -214,11 +214,14 @@ impl Checker {
                 ledger.paused.remove(&stage);
                 self.records[id].iter_mut().for_each(|record| record.differs_since_restore = false);
             }
-            Event::Retried(_) => {
+            Event::Retried(commit) => {
                 for record in self.records[id].iter_mut().filter(|record| record.stage == Some(stage)) {
                     record.harm = None;
                     record.broken_with.clear();
                     record.skipped_through = None;
+                    if record.has_gone_back {
+                        record.updates.retain(|(other, _)| *other != commit);
+                    }
                     if record.seen.verdict == Verdict::Undone {
                         record.commit = None;
                         record.seen.verdict = Verdict::Starting;
@@ -261,6 +264,7 @@ impl Checker {
                 record.content =
                     record.seen.content.or(record.content.filter(|_| record.seen.verdict != Verdict::Undone));
                 record.differs_since_restore = site.is_managed;
+                record.disturbed_at = Some(self.history.len() - 1);
             }
         }
     }

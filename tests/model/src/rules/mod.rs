@@ -29,7 +29,7 @@ impl Hub {
         for id in 0..self.apps.len() {
             self.judge_trials(id);
             self.fail_releases(id);
-            while self.advance_a_wave(id) {}
+            while !self.apps[id].has_defect && self.advance_a_wave(id) {}
             moves.extend(self.move_clusters(id));
         }
         self.assign_owners();

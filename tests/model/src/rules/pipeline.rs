@@ -39,8 +39,13 @@ impl Turn<'_> {
         Some(WaveMark { approvals: self.mark().approvals, progress, canaries })
     }
 
+    /// Whether a newer release has begun this wave. One whose policy lacks the wave needs only to have begun the stage.
     pub(super) fn is_overtaken(self) -> bool {
-        self.in_releases(&self.app.releases[self.release.number + 1..]).any(Turn::has_begun)
+        self.app.releases[self.release.number + 1..].iter().any(|newer| {
+            let turns = || self.hub.turns(self.app, newer).filter(|turn| turn.wave().stage == self.wave().stage);
+            let same = turns().find(|turn| self.is_named_like(turn.wave()));
+            same.or_else(|| turns().next()).is_some_and(Turn::has_begun)
+        })
     }
 
     /// Why the release is not cleared for this wave.
@@ -75,7 +80,7 @@ impl Turn<'_> {
             _ => self.is_on_course(cluster) && !self.is_done(cluster),
         };
         let mut available = self.members().filter(|cluster| self.is_available(*cluster));
-        !self.has_passed() && self.clearance_hold().is_none() && available.any(needs_time)
+        !self.has_passed() && !self.is_overtaken() && self.clearance_hold().is_none() && available.any(needs_time)
     }
 
     /// `take` chooses among the clusters that the release changes, and prefers troubled ones. A canary of the previous

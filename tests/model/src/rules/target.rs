@@ -60,7 +60,9 @@ impl Hub {
             let is_slow = self.judge_of(app, cluster).is_some_and(|turn| turn.is_slow(cluster));
             let was_in_doubt = is_slow || self.is_in_doubt(app, cluster);
 
-            let unseen = if is_return { BTreeSet::new() } else { (0..self.apps.len()).collect() };
+            let has_worked =
+                app.deployments[cluster].worked.iter().any(|version| version.content == next.version.content);
+            let unseen = if is_return && has_worked { BTreeSet::new() } else { (0..self.apps.len()).collect() };
             let deployment = &mut self.apps[id].deployments[cluster];
             deployment.unseen_beside = unseen;
             if was_in_doubt {
@@ -201,7 +203,7 @@ impl Turn<'_> {
             Some(Hold::Dependency)
         } else if needs_window && !self.hub.sites[cluster].is_window_open {
             Some(Hold::Window)
-        } else if !self.has_slot(cluster) || self.would_confuse_the_site(cluster) {
+        } else if !self.has_slot(cluster) {
             Some(Hold::Slot)
         } else {
             None
@@ -215,7 +217,9 @@ impl Turn<'_> {
                 && self.deployment(*other).verdict() == Some(Verdict::Starting)
         };
         let limit = self.wave().max_concurrent;
-        limit.is_none_or(|limit| self.members().filter(is_updating).count() < limit) || !self.hub.follows(Rule::Slots)
+        let is_full = limit.is_some_and(|limit| self.members().filter(is_updating).count() >= limit);
+        let is_blocked = is_full && self.hub.follows(Rule::Slots) || self.would_confuse_the_site(cluster);
+        !is_blocked
     }
 
     /// A site with `revertIfCutOff` takes one unconfirmed update at a time, so that it knows which to undo.
