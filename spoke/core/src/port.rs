@@ -9,9 +9,9 @@ pub mod log;
 pub mod playbook;
 pub mod read_only;
 
+use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 

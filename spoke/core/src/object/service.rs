@@ -1,7 +1,7 @@
 //! What a Service selects, and which of its ports have ready endpoints.
 
+use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use proto_model::{Digest, GroupKind};

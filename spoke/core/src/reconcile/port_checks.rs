@@ -11,8 +11,8 @@
 //!
 //! The connections go to the Service's endpoints, so a proxy that has yet to follow a change decides nothing.
 
+use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 
 use proto_model::{GroupKind, Identity, ObjectProblem, ProblemReason};
 
