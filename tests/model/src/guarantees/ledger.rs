@@ -231,6 +231,7 @@ impl Checker {
             Event::Skipped { cluster, commit } => {
                 self.records[id][cluster].skipped_through = Some(commit);
                 self.records[id][cluster].disturbed_at = now;
+                self.records[id][cluster].updates.retain(|(other, _)| *other > commit);
             }
             Event::Hotfix(commit) => ledger.hotfixes.extend([(commit, stage)]),
             Event::Expedited { commit, passes_freezes } => {

@@ -92,7 +92,9 @@ impl App {
         let release = &mut self.releases[number];
         if !release.is_open(stage) {
             release.stages[stage].standing = Standing::Open;
-            release.marks_mut(stage).for_each(|mark| mark.progress = Progress::Waiting);
+            // They stay begun, so that the releases which this one has overtaken do not return.
+            let begun = release.marks_mut(stage).filter(|mark| mark.progress != Progress::Waiting);
+            begun.for_each(|mark| mark.progress = Progress::Begun { has_overtaken: false });
         }
         for deployment in self.deployments.iter_mut().filter(|deployment| deployment.stage == Some(stage)) {
             deployment.failed.clear();
