@@ -73,19 +73,20 @@ mod tests {
     use crate::api::tests::hangs_on_patch;
 
     #[tokio::test]
-    async fn only_a_spoke_in_the_cluster_connects() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let bound = tokio::net::TcpSocket::new_v4().unwrap();
-        bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let addresses = [listener.local_addr().unwrap(), bound.local_addr().unwrap()];
+    async fn only_a_spoke_in_the_cluster_connects() -> std::io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        listener.set_nonblocking(true)?;
+        let bound = tokio::net::TcpSocket::new_v4()?;
+        bound.bind(SocketAddr::from(([127, 0, 0, 1], 0)))?;
+        let addresses = [listener.local_addr()?, bound.local_addr()?];
         let api = Api::new(hangs_on_patch());
 
         let outside = PodNetwork::default().connect(&api, &addresses).await;
         assert_eq!(outside, Ok(Outcome::Connected(vec![Reply::Missing; 2])));
-        assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+        assert_eq!(listener.accept().err().map(|error| error.kind()), Some(ErrorKind::WouldBlock));
 
         let inside = PodNetwork::joined().connect(&api, &addresses).await;
         assert_eq!(inside, Ok(Outcome::Connected(vec![Reply::Accepted, Reply::Refused])));
+        Ok(())
     }
 }

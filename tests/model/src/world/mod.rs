@@ -176,7 +176,8 @@ impl World {
     }
 
     fn announce_failures(&mut self, id: usize, known: usize) {
-        for stop in self.hub.apps[id].stops[known..].to_vec() {
+        let new_stops = self.hub.apps[id].stops[known..].to_vec();
+        for stop in new_stops {
             let Cause::Failure(suspects) = stop.cause else { continue };
             let clusters = suspects.into_iter().map(|(cluster, _)| cluster).collect();
             let commit = self.commit_of(id, stop.release);
