@@ -200,7 +200,7 @@ impl LedgerStore {
         self.pending.is_some()
     }
 
-    /// The bundles that a pending change from the hub assigns anew, with their content and variables.
+    /// The bundles that get a new assignment in a pending change, with their content and variables.
     pub(crate) fn pending_assignments(&self) -> impl Iterator<Item = (&str, &Content, &Variables)> {
         self.pending.iter().filter(|change| change.session.is_some()).flat_map(move |change| {
             change.changed.iter().filter_map(move |name| {

@@ -192,7 +192,7 @@ impl Script {
         Ok(true)
     }
 
-    /// What the named commit gives the cluster. A cluster that it did not know has today's labels and renderer.
+    /// The cluster's content at the named commit. A cluster that it did not know has today's labels and renderer.
     fn content(&self, id: usize, cluster: Cluster, commit: &str) -> Outcome<[u16; RENDERING + 1]> {
         if commit == "nothing" {
             return Ok(Default::default());

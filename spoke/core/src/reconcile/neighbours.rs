@@ -45,7 +45,7 @@ impl AdmissionScope {
     }
 }
 
-/// What a bundle's release watches beyond that bundle.
+/// The scope of a release's watch over other bundles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Reach {
     release: Digest,
@@ -67,7 +67,7 @@ pub(super) struct Neighbours {
     pub(super) blocked: Option<ObjectProblem>,
     /// The bundles whose releases watch this one.
     watchers: BTreeMap<String, Watch>,
-    /// What those releases change, and when one of them last had objects to apply or prune.
+    /// The namespaces whose admission those releases change, and the time of their last apply or prune.
     pub(super) admission: AdmissionScope,
     pub(super) written_at: Option<u64>,
     /// The owners whose Jobs those releases are on record for having blocked.

@@ -41,7 +41,7 @@ pub enum Event {
     Failed { commit: usize, clusters: Vec<Cluster> },
 }
 
-/// What the hub has been told about one application. A restore takes it back to the backup.
+/// The hub's input for one application. A restore takes it back to the backup.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Ledger {
     /// By commit and wave.
@@ -75,7 +75,7 @@ pub(super) struct Soak {
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Record {
     pub(super) stage: Option<Stage>,
-    /// What it was last told to run.
+    /// Its last assignment.
     pub(super) content: Option<Content>,
     pub(super) commit: Option<usize>,
     pub(super) has_gone_back: bool,

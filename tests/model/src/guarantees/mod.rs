@@ -62,7 +62,7 @@ struct Update<'a> {
     index: usize,
 }
 
-/// What went wrong.
+/// A description of the failure.
 type Finding = Result<(), &'static str>;
 
 fn require(holds: bool, otherwise: &'static str) -> Finding {

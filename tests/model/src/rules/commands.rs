@@ -1,4 +1,4 @@
-//! What people tell the hub about one stage of an application.
+//! Operators' commands for one stage of an application.
 
 use super::{App, Cause, Cluster, Hub, Number, Progress, Release, Stage, Standing, Stop, Verdict, WaveMark};
 

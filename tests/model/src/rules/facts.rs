@@ -1,4 +1,4 @@
-//! What the hub stores. Everything else is derived from it.
+//! The hub's stored facts. Everything else is derived from them.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -81,7 +81,7 @@ pub enum Standing {
     RolledBack,
 }
 
-/// What `release` changed must not return to `stage` unnoticed.
+/// The changes of `release` must not return to `stage` unnoticed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stop {
     pub stage: Stage,
@@ -125,7 +125,7 @@ pub struct Version {
     pub content: Content,
 }
 
-/// What a cluster is told to run, and how that has gone.
+/// A cluster's assignment, and its result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Trial {
     pub version: Version,

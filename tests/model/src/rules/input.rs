@@ -1,4 +1,4 @@
-//! What the model is told: commits, the state of each site, and reports.
+//! The model's input: commits, the state of each site, and reports.
 
 use std::rc::Rc;
 
@@ -14,7 +14,7 @@ pub const FIELDS: usize = 8;
 /// The last field holds the version of the hub's renderer.
 pub const RENDERING: Field = FIELDS - 1;
 
-/// What one application gives one cluster.
+/// One application's content for one cluster.
 pub type Content = [Value; FIELDS];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -29,7 +29,7 @@ pub struct Workload {
     pub is_paused: bool,
 }
 
-/// What is wrong with one value.
+/// The flaw of one value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Flaw {
     pub field: Field,
