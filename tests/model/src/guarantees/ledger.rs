@@ -104,7 +104,7 @@ pub(super) struct Record {
 impl Pushed {
     pub(super) fn content(&self, id: usize, cluster: Cluster) -> Content {
         let labels = &self.commit.labels[cluster];
-        let declaration = self.declarations.get(id).filter(|_| !labels.is_empty());
+        let declaration = if labels.is_empty() { None } else { self.declarations.get(id) };
         declaration.map(|declaration| declaration.render(labels, self.renderer)).unwrap_or_default()
     }
 }
@@ -262,8 +262,11 @@ impl Checker {
         for records in &mut self.records {
             for (record, site) in records.iter_mut().zip(&self.sites) {
                 record.forget();
-                record.content =
-                    record.seen.content.or(record.content.filter(|_| record.seen.verdict != Verdict::Undone));
+                record.content = if record.seen.verdict == Verdict::Undone {
+                    record.seen.content
+                } else {
+                    record.seen.content.or(record.content)
+                };
                 record.differs_since_restore = site.is_managed;
                 record.disturbed_at = Some(self.history.len() - 1);
             }
