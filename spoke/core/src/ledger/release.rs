@@ -33,6 +33,12 @@ pub struct Release {
     /// The CronJob or resource of another bundle whose Jobs the API server has refused since the last proven release.
     #[serde(default, skip_serializing_if = "is_default")]
     pub blocked: Option<Identity>,
+    /// The namespaces in which the unproven releases have removed something that Pods need in order to be admitted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub admission_removals: BTreeSet<String>,
+    /// The workloads whose containers were exiting before the unproven releases that watch this bundle.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub were_restarting: BTreeSet<Identity>,
     /// Set if the bundle has Helm hooks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub helm_release: Option<HelmRelease>,

@@ -40,7 +40,7 @@ pub(super) struct JobContext<'a> {
     pub(super) outages: &'a Outages,
     /// False for an owner that the release has not changed.
     pub(super) is_changed: bool,
-    /// A release, of any bundle, changes what the API server admits in the owner's namespace.
+    /// The release changes what the API server admits in the owner's namespace.
     pub(super) changes_admission: bool,
     /// When the release last had objects to apply or prune. An earlier Event must not hold up the change that ends its cause.
     pub(super) written_at: u64,
@@ -56,8 +56,8 @@ pub(super) struct EventCheck {
     pub(super) note: Option<String>,
     /// A Job from before the release had its Pods refused, and no later Job has started.
     was_refused: bool,
-    /// The release has not changed the owner.
-    is_unchanged: bool,
+    /// A refusal that only a change of admission explains. Another bundle's release may answer for it.
+    pub(super) refusal_without_change: Option<String>,
 }
 
 fn text<'a>(event: &'a Json, pointer: &str) -> &'a str {
@@ -112,17 +112,11 @@ impl EventCheck {
     pub(super) fn on_read(&mut self, scan: &EventScan, runs: &CronJobRuns, context: &JobContext<'_>) {
         self.problem = None;
         self.note = None;
-        self.is_unchanged = !context.is_changed;
+        self.refusal_without_change = None;
         self.judge_refusals(scan, runs, context);
         if self.note.is_none() && scan.is_forbidden {
             self.note = Some(FORBIDDEN.to_owned());
         }
-    }
-
-    /// A refusal that only a change of admission explains.
-    pub(super) fn refusal_without_change(&self) -> Option<(ProblemReason, &str)> {
-        let (reason, message) = self.problem.as_ref()?;
-        self.is_unchanged.then_some((*reason, message))
     }
 
     fn judge_refusals(&mut self, scan: &EventScan, runs: &CronJobRuns, context: &JobContext<'_>) {
@@ -132,8 +126,11 @@ impl EventCheck {
         let began_at = |refusal: &Refusal| refusal.job_created_at.unwrap_or(refusal.seen_at);
         let newest = scan.refusals.iter().max_by_key(|refusal| (began_at(refusal), refusal.seen_at));
         let Some(refusal) = newest else { return };
-        let may_be_cause = (context.is_changed || context.changes_admission) && refusal.seen_at > context.written_at;
-        if may_be_cause && !self.was_refused && runs.counts(began_at(refusal), context.outages) {
+        let is_new = refusal.seen_at > context.written_at
+            && !self.was_refused
+            && runs.counts(began_at(refusal), context.outages);
+        self.refusal_without_change = (is_new && !context.is_changed).then(|| truncate_message(&refusal.message));
+        if is_new && (context.is_changed || context.changes_admission) {
             self.problem = Some((ProblemReason::ReplicaFailure, truncate_message(&refusal.message)));
         } else {
             self.note = Some(format!("had a problem that the release may not have caused: {}", refusal.message));

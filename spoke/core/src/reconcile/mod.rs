@@ -533,8 +533,11 @@ impl Reconciler {
         let is_scan_pending = self.recovery.is_first_scan_pending(env.store.ledger());
         if report::refresh(env, &mut self.bundles, &mut self.queue, &self.watches, &self.nodes, name, is_scan_pending) {
             self.changed_reports.insert(name.to_owned());
-            self.queue
-                .push_all(self.bundles.get(name).into_iter().flat_map(|bundle| bundle.release.neighbours.watchers()));
+        }
+        if let Some(bundle) = self.bundles.get_mut(name)
+            && neighbours::update_refusals(bundle)
+        {
+            self.queue.push_all(bundle.release.neighbours.watchers());
         }
     }
 

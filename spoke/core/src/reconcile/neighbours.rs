@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto_model::{Digest, Identity, ObjectProblem};
+use proto_model::{Digest, Identity, ObjectProblem, ProblemReason};
 
 use super::bundle_state::{Bundle, Bundles};
 use super::dependencies;
@@ -21,14 +21,21 @@ use crate::status::report;
 pub(super) struct AdmissionScope(BTreeSet<String>);
 
 impl AdmissionScope {
-    pub(super) fn add_changes(&mut self, objects: &BTreeMap<Identity, ObjectState>) {
+    /// A removed object leaves the inventory, so `removals` keeps its namespace. Returns whether that has grown.
+    pub(super) fn add_changes(
+        &mut self,
+        objects: &BTreeMap<Identity, ObjectState>,
+        removals: &mut BTreeSet<String>,
+    ) -> bool {
+        let mut has_grown = false;
         for (identity, object) in objects {
             let is_changed = object.target.is_some() && (object.baseline.is_changed || !object.is_applied());
             let namespace = match (identity.kind.group.as_str(), identity.kind.kind.as_str()) {
                 ("", "ServiceAccount") | ("scheduling.k8s.io", "PriorityClass") | ("node.k8s.io", "RuntimeClass")
                     if object.awaits_pruning() =>
                 {
-                    &identity.namespace
+                    has_grown |= removals.insert(identity.namespace.clone());
+                    continue;
                 }
                 ("", "ResourceQuota" | "LimitRange") | ("admissionregistration.k8s.io", _) if is_changed => {
                     &identity.namespace
@@ -38,6 +45,8 @@ impl AdmissionScope {
             };
             self.0.insert(namespace.clone());
         }
+        self.0.extend(removals.iter().cloned());
+        has_grown
     }
 
     pub(super) fn covers(&self, namespace: &str) -> bool {
@@ -63,6 +72,8 @@ enum Watch {
 #[derive(Debug, Default)]
 pub(super) struct Neighbours {
     reach: Option<Reach>,
+    /// This bundle's release follows a proven one, and has not begun to watch the others.
+    pub(super) is_fresh: bool,
     /// A Job of another bundle that the API server has refused since this bundle's release.
     pub(super) blocked: Option<ObjectProblem>,
     /// The bundles whose releases watch this one.
@@ -72,6 +83,10 @@ pub(super) struct Neighbours {
     pub(super) written_at: Option<u64>,
     /// The owners whose Jobs those releases are on record for having blocked.
     pub(super) suspects: Vec<Identity>,
+    /// They are not this bundle's fault, so its own report leaves them out.
+    refusals: Vec<(Identity, String)>,
+    /// One of those releases is a fix whose own objects do not work yet.
+    pub(super) awaits_fix: bool,
 }
 
 impl Neighbours {
@@ -91,9 +106,12 @@ pub(super) fn follow_watchers(bundles: &mut Bundles, name: &str) {
     let mut admission = AdmissionScope::default();
     let mut written_at = None;
     let mut suspects = Vec::new();
-    watchers.retain(|other, _| {
-        let Some(release) = bundles.get(other).map(|other| &other.release) else { return false };
+    let mut awaits_fix = false;
+    watchers.retain(|other, watch| {
+        let Some(other) = bundles.get(other) else { return false };
+        let release = &other.release;
         let Some(reach) = &release.neighbours.reach else { return false };
+        awaits_fix |= *watch == Watch::PodsAndResources && release.is_fix && !other.has_done_its_part();
         if !reach.admission.0.is_empty() {
             admission.0.extend(reach.admission.0.iter().cloned());
             written_at = written_at.max(release.written_at);
@@ -106,6 +124,7 @@ pub(super) fn follow_watchers(bundles: &mut Bundles, name: &str) {
         neighbours.admission = admission;
         neighbours.written_at = written_at;
         neighbours.suspects = suspects;
+        neighbours.awaits_fix = awaits_fix;
     }
 }
 
@@ -138,6 +157,7 @@ pub(super) fn watch_others(
     let before = std::mem::replace(&mut release.neighbours.reach, reach.clone());
     let Some(reach) = reach else { return };
     let is_new_release = before.is_none_or(|before| before.release != reach.release);
+    let is_fresh = std::mem::take(&mut release.neighbours.is_fresh);
     for (other, bundle) in bundles.iter_mut().filter(|(other, _)| *other != name) {
         let watch = if reach.watches_all || dependencies::transitive(store, other).contains(name) {
             Watch::PodsAndResources
@@ -147,7 +167,7 @@ pub(super) fn watch_others(
             continue;
         };
         if watch == Watch::PodsAndResources && is_new_release && !bundle.release.is_soaking {
-            count_restarts_from_now(bundle);
+            count_restarts_from_now(bundle, is_fresh, now);
         }
         bundle.release.neighbours.watchers.insert(name.to_owned(), watch);
         queue.push(other);
@@ -158,10 +178,14 @@ fn shares_namespace(bundle: &Bundle, admission: &AdmissionScope) -> bool {
     !admission.0.is_empty() && bundle.objects.keys().any(|identity| admission.covers(&identity.namespace))
 }
 
-fn count_restarts_from_now(bundle: &mut Bundle) {
-    let follows_proven = !bundle.release.neighbours.watch_pods();
+fn count_restarts_from_now(bundle: &mut Bundle, is_fresh: bool, now: u64) {
+    // The exits since another release began to watch are not from before the releases.
+    if is_fresh && !bundle.release.neighbours.watch_pods() {
+        bundle.forget_earlier_exits(now);
+    }
+    bundle.release.reads_earlier_exits &= is_fresh;
     for object in bundle.objects.values_mut() {
-        object.reset_restarts(follows_proven);
+        object.reset_restarts();
         if let Some(monitor) = &mut object.readiness.pods {
             monitor.is_stale = true;
         }
@@ -174,9 +198,19 @@ fn find_blocked(bundles: &Bundles, name: &str) -> Option<ObjectProblem> {
         return None;
     }
     let watched = bundles.values().filter(|other| other.release.neighbours.watchers.contains_key(name));
-    let mut objects = watched.flat_map(Bundle::targets).filter(|(identity, _)| admission.covers(&identity.namespace));
-    objects.find_map(|(identity, object)| {
-        let (reason, message) = object.judged().job_check()?.events.refusal_without_change()?;
-        Some(report::problem(identity, false, message).with_reason(reason))
-    })
+    let mut refusals = watched.flat_map(|other| &other.release.neighbours.refusals);
+    let (identity, message) = refusals.find(|(identity, _)| admission.covers(&identity.namespace))?;
+    Some(report::problem(identity, false, message).with_reason(ProblemReason::ReplicaFailure))
+}
+
+/// Collects the refused Jobs that a watching release may have caused. Returns whether they have changed.
+pub(super) fn update_refusals(bundle: &mut Bundle) -> bool {
+    let admission = &bundle.release.neighbours.admission;
+    let exposed = bundle.targets().filter(|(identity, _)| admission.covers(&identity.namespace));
+    let refusals = Vec::from_iter(exposed.filter_map(|(identity, object)| {
+        Some((identity.clone(), object.judged().job_check()?.events.refusal_without_change.clone()?))
+    }));
+    let has_changed = refusals != bundle.release.neighbours.refusals;
+    bundle.release.neighbours.refusals = refusals;
+    has_changed
 }

@@ -37,6 +37,8 @@ pub(crate) enum Outage {
     Replacement,
     /// This workload of the bundle is starting or recovering. That excuses only the others.
     Neighbour(Identity),
+    /// A fix, of this bundle or of one that watches it, is not in place yet. That excuses only the runs that began before.
+    BeforeFix,
 }
 
 impl Outage {
@@ -45,6 +47,7 @@ impl Outage {
             Self::Reboot => limits::REBOOT_SETTLE_SECS,
             Self::SpokeStart => limits::SPOKE_START_SETTLE_SECS,
             Self::Dependency(_) | Self::Replacement | Self::Neighbour(_) => limits::OUTAGE_SETTLE_SECS,
+            Self::BeforeFix => 0,
         }
     }
 }
@@ -68,7 +71,8 @@ impl Outages {
 
     /// Whether a Job that was created at this time may have failed for an outage that the spoke has seen.
     pub(super) fn cover(&self, created_at: u64) -> bool {
-        let mut seen = self.recent.iter().filter(|(outage, _)| **outage != Outage::SpokeStart);
+        let mut seen =
+            self.recent.iter().filter(|(outage, _)| !matches!(outage, Outage::SpokeStart | Outage::BeforeFix));
         seen.any(|(outage, ended)| ended.is_none_or(|ended| created_at < ended + outage.settle_secs()))
     }
 
@@ -89,8 +93,12 @@ impl Outages {
         let failed_run = object.judged().culprit().finding().and_then(|finding| finding.run_started_at);
         let began = failed_run.unwrap_or(now.saturating_sub(limits::OUTAGE_READINESS_SECS));
         let explains = |(outage, ended): &(&Outage, &Option<u64>)| {
-            !matches!(outage, Outage::Neighbour(other) if other == identity)
-                && ended.is_none_or(|ended| began < ended + outage.settle_secs())
+            let applies = match outage {
+                Outage::Neighbour(other) => other != identity,
+                Outage::BeforeFix => failed_run.is_some(),
+                _ => true,
+            };
+            applies && ended.is_none_or(|ended| began < ended + outage.settle_secs())
         };
         self.recent.iter().find(explains).map(|(outage, _)| outage)
     }
@@ -109,7 +117,10 @@ impl Outages {
 pub(super) fn observe(bundle: &mut Bundle, down: Vec<String>, time: Now) {
     let now = time.unix_millis / 1_000;
     let own = bundle.targets().filter_map(|(identity, object)| own_outage(identity, object.judged().culprit().object));
-    let ongoing = own.chain(down.into_iter().map(Outage::Dependency)).collect();
+    let is_own_fix = bundle.release.is_fix && bundle.release.state.rollback.is_none();
+    let awaits_fix = is_own_fix && !bundle.is_applied() || bundle.release.neighbours.awaits_fix;
+    let ongoing =
+        own.chain(down.into_iter().map(Outage::Dependency)).chain(awaits_fix.then_some(Outage::BeforeFix)).collect();
     let outages = &mut bundle.release.outages;
     outages.update(ongoing, now);
     outages.was_troubled = false;

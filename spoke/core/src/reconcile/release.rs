@@ -31,6 +31,10 @@ use crate::port::Write;
 pub(super) struct ReleaseTracker {
     pub(super) state: Release,
     pub(super) is_soaking: bool,
+    /// The release before it was not proven, or was undone so recently that its crashes still show.
+    pub(super) is_fix: bool,
+    /// The first read of a workload's Pods shows the exits from before a release. Otherwise only the record does.
+    pub(super) reads_earlier_exits: bool,
     pub(super) outages: Outages,
     pub(super) foreign_services: ForeignServices,
     pub(super) ports: PortChecks,
@@ -119,6 +123,8 @@ impl Bundle {
             || self.release.state.rollback.is_some()
             || self.release.state.helm_release.is_some()
             || self.release.state.blocked.is_some()
+            || !self.release.state.admission_removals.is_empty()
+            || !self.release.state.were_restarting.is_empty()
             || self.has_hook_results()
             || self.objects.values().any(has_content)
         {
@@ -174,8 +180,10 @@ impl Bundle {
         self.release.baseline_deadline = None;
         if needs_baseline {
             self.release.admission = AdmissionScope::default();
+            self.release.state.admission_removals.clear();
             self.release.state.blocked = None;
         }
+        self.compare_restarts(follows_proven, previous.rollback.is_some(), is_under_way, now);
         self.release.outages.on_new_release();
         self.release.failed_log.take_if(|_| rollback.is_none());
         for object in self.objects.values_mut() {
@@ -188,7 +196,7 @@ impl Bundle {
             if let Some(monitor) = &mut object.readiness.pods {
                 monitor.is_stale = notice.is_some_and(|notice| notice.is_soaking);
             }
-            object.reset_restarts(needs_baseline);
+            object.reset_restarts();
             let baseline = &mut object.baseline;
             baseline.must_resume &= rollback.is_some();
             baseline.symptom.take_if(|_| is_healthy);
@@ -207,6 +215,26 @@ impl Bundle {
             }
         }
         self.mark_release_unsaved(now);
+    }
+
+    /// Decides whether the exits that the Pods show now are from before the release, or from an earlier attempt at it.
+    fn compare_restarts(&mut self, follows_proven: bool, follows_rollback: bool, is_under_way: bool, now: u64) {
+        let release = &mut self.release;
+        let is_recent = release.written_at.is_none_or(|at| now < at + limits::SLOW_CRASH_RUN_SECS_MAX * 1_000);
+        release.is_fix = self.installed && !is_under_way && (!follows_proven || follows_rollback && is_recent);
+        release.reads_earlier_exits = false;
+        release.neighbours.is_fresh = !release.is_fix && !is_under_way;
+        if release.neighbours.is_fresh {
+            self.forget_earlier_exits(now);
+        }
+    }
+
+    pub(super) fn forget_earlier_exits(&mut self, now: u64) {
+        self.release.reads_earlier_exits = true;
+        self.objects.values_mut().for_each(ObjectState::forget_earlier_exits);
+        if !std::mem::take(&mut self.release.state.were_restarting).is_empty() {
+            self.mark_unsaved(now);
+        }
     }
 
     /// A spoke that restarted just after storing a rollback has begun it as an upgrade.
@@ -350,8 +378,10 @@ impl Bundle {
         if self.is_pruning || !self.is_applied() {
             self.release.written_at = Some(now);
         }
-        if self.is_judging() {
-            self.release.admission.add_changes(&self.objects);
+        if self.is_judging()
+            && self.release.admission.add_changes(&self.objects, &mut self.release.state.admission_removals)
+        {
+            self.mark_unsaved(now);
         }
     }
 

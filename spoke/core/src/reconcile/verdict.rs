@@ -148,6 +148,9 @@ fn describe(object: &ObjectState, standing: Standing, verdict: Verdict) -> Optio
                 "is not judged until it has had time to recover from an outage of the dependency {name}"
             ));
         }
+        Standing::Waits if object.readiness.excuse.as_deref() == Some(&Outage::BeforeFix) => {
+            return Some("last failed before the newest release, and is not judged until it has run again".into());
+        }
         Standing::Works | Standing::Waits | Standing::Fails => return None,
     };
     Some(match obstacle {

@@ -90,7 +90,7 @@ fn fix_in_place_ends_a_crash_loop() {
     let crashing = pod("web-0", "", 0, crash_loop(6, shop.now()))["status"].take();
     shop.edit("web-0", |pod| pod["status"] = crashing).after(30).is_crashing("Pod web-0");
 
-    let mut repaired = running(shop.release(&clone_set(5)).after(30).is(Failing, "Pod web-0").now(), true);
+    let mut repaired = running(shop.release(&clone_set(5)).after(30).is(Pending, "Pod web-0").now(), true);
     repaired["restartCount"] = 7.into();
     repaired["lastState"] = exit(1, "Error", shop.now());
     shop.edit("web-0", |web| {

@@ -207,12 +207,21 @@ fn release_that_blocks_a_cron_job_of_another_bundle_holds_its_soak() {
     let mut shop = Shop::new(&[config("settings", "1")]);
     shop.add_neighbour(&[cron_job(1)], false).release(&[config("settings", "1"), quota()]);
     shop.refuse_job().after(20).is(Pending, "cannot create a Job: exceeded quota");
+    assert!(shop.world.report(OTHER).is_passing(), "the victim's own release is good");
     shop.restart().after(30).is(Pending, "exceeded quota");
     shop.end_rollout().after(120).is(Pending, "exceeded quota");
     shop.assign(&[config("settings", "1")], permit(1), Some(Rollback::default())).after(60).is(Passing, "");
     assert!(shop.world.report(OTHER).is_passing());
     shop.world.log();
     assert!(!shop.after(600).world.log().iter().any(|line| line.starts_with("list")));
+}
+
+#[test]
+fn removed_service_account_is_remembered_across_a_restart() {
+    let mut shop = Shop::new(&[config("settings", "1"), account()]);
+    shop.add_neighbour(&[cron_job(1)], false).assign(&[config("settings", "1")], permit(1), None);
+    assert!(!shop.after(20).has("reporter"));
+    shop.restart().after(200).refuse_job().after(20).is(Pending, "cannot create a Job");
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Tests releases that make the containers of an unchanged workload restart, while its Pods read Ready.
 
+use proto_model::time::utc;
 use proto_model::verdict::Rollback;
 use proto_model::verdict::Verdict::{Failing, Passing, Pending};
 use serde_json::{Value as Json, json};
 
 use super::fake::{config, permit};
 use super::shop::{OTHER, SHOP, Shop, deployment, ready};
-use crate::object::health::pods::tests::{exit, running};
+use crate::object::health::pods::tests::{crash_loop, exit, running};
 
 const NOTE: &str = "has had a container restart since a release";
 
@@ -147,6 +148,77 @@ fn dependent_that_restarted_before_the_release_keeps_passing() {
     // These restarts are old by the time of the next release.
     shop.end_rollout().after(7_200).release(&[config("settings", "3")]);
     assert!(restart_after(&mut shop, "worker-0", 600).after(60).world.report(OTHER).is_passing());
+}
+
+/// The container has just exited again, and the kubelet waits before it restarts it.
+fn back_off(shop: &mut Shop) -> &mut Shop {
+    shop.after(10).crash("worker").after(40)
+}
+
+#[test]
+fn fix_is_not_judged_by_a_crash_from_before_it() {
+    let alone = |setting: &str| vec![config("settings", setting)];
+    let together = |setting: &str| objects(setting).to_vec();
+    let cases: [(Shop, &str, &dyn Fn(&str) -> Vec<Json>); 2] =
+        [(with_neighbour(true), OTHER, &alone), (installed(), SHOP, &together)];
+    for (mut shop, victim, objects) in cases {
+        let verdict = |shop: &mut Shop| shop.world.report(victim).release.verdict;
+        assert_eq!(verdict(back_off(shop.release(&objects("bad")))), Some(Failing));
+        assert_eq!(verdict(shop.release(&objects("still bad")).after(280)), Some(Pending));
+        assert_eq!(verdict(back_off(&mut shop)), Some(Failing));
+        assert_eq!(verdict(shop.release(&objects("good")).after(280)), Some(Pending));
+        assert_eq!(verdict(shop.pods("worker", &[ready()]).after(60)), Some(Passing));
+    }
+}
+
+#[test]
+fn worker_with_a_probe_may_not_begin_to_exit_with_zero() {
+    for (did_before, verdict) in [(false, Failing), (true, Passing)] {
+        let mut shop = with_neighbour(true);
+        let exit_cleanly = |shop: &mut Shop| {
+            let pod = &mut restart_after(shop, "worker-0", 30).world.object_mut("worker-0").manifest;
+            pod["spec"]["containers"][0]["livenessProbe"] = json!({});
+            pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["exitCode"] = 0.into();
+        };
+        if did_before {
+            exit_cleanly(&mut shop);
+        }
+        shop.release(&[config("settings", "2")]);
+        (0..4).for_each(|_| exit_cleanly(&mut shop));
+        assert_eq!(shop.after(30).world.report(OTHER).release.verdict, Some(verdict));
+
+        let mut container = crash_loop(5, shop.now());
+        container["lastState"] = exit(0, "Completed", shop.now());
+        container["lastState"]["terminated"]["startedAt"] = utc((shop.now() - 30) * 1_000).into();
+        shop.pods("worker", &[container]);
+        shop.world.object_mut("worker-0").manifest["spec"]["containers"][0]["livenessProbe"] = json!({});
+        assert_eq!(shop.end_rollout().after(60).world.report(OTHER).release.verdict, Some(verdict));
+    }
+}
+
+#[test]
+fn exits_from_an_earlier_attempt_do_not_excuse_the_next() {
+    let interruptions: [fn(&mut Shop); 2] = [
+        |shop| _ = shop.end_rollout().restart().after(200),
+        |shop| _ = shop.assign(&[config("settings", "1")], permit(0), Some(Rollback::default())).after(400),
+    ];
+    for (was_restarting, verdict) in [(false, Failing), (true, Passing)] {
+        for interrupt in interruptions {
+            let mut shop = with_neighbour(true);
+            if was_restarting {
+                restart_after(&mut shop, "worker-0", 600);
+            }
+            let proven = shop.notice.compared_with;
+            restart_after(shop.release(&[config("settings", "2")]), "worker-0", 60).after(30);
+            interrupt(&mut shop);
+            shop.notice.compared_with = proven;
+            shop.release(&[config("settings", "2")]);
+            for _ in 0..4 {
+                restart_after(&mut shop, "worker-0", 60);
+            }
+            assert_eq!(shop.after(30).world.report(OTHER).release.verdict, Some(verdict));
+        }
+    }
 }
 
 fn cache(version: u32) -> Json {

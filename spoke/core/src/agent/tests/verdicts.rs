@@ -163,6 +163,9 @@ fn damage_of_an_unfinished_release_counts_against_the_next() {
         .release(&[deployment("web", 2), deployment("printer", 2)])
         .pods("web", &[ready()])
         .after(30)
+        .is(Pending, "printer")
+        .crash("printer")
+        .after(30)
         .is(Failing, "printer");
 }
 

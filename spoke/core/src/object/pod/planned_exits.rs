@@ -8,8 +8,8 @@ use super::{ContainerState, ContainerStatus, Pod};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlannedExits {
     pub(crate) run_secs_min: u64,
-    /// A server that a probe has killed exits with 0 too, if it shuts down gracefully.
-    pub(crate) is_server: bool,
+    /// A container that a probe has killed exits with 0 too, if it shuts down gracefully.
+    pub(crate) suspects_probes: bool,
 }
 
 impl PlannedExits {
@@ -38,7 +38,7 @@ impl PlannedExits {
     fn run_secs(self, pod: &Pod, status: &ContainerStatus) -> Option<u64> {
         let exit = status.state.terminated.as_ref().or(status.last_state.terminated.as_ref())?;
         let spec = pod.spec.containers.iter().find(|spec| spec.name == status.name)?;
-        let may_be_killed = self.is_server && (spec.liveness_probe.is_some() || spec.startup_probe.is_some());
+        let may_be_killed = self.suspects_probes && (spec.liveness_probe.is_some() || spec.startup_probe.is_some());
         let will_restart = !pod.is_terminating()
             && !pod.has_ended()
             && status.state.waiting.as_ref().is_none_or(|waiting| waiting.reason == "CrashLoopBackOff");

@@ -146,11 +146,10 @@ impl Monitor<'_> {
             if let Some(from) = owned.current_from.filter(|_| !owned.is_current()) {
                 owned.due_at = from;
             }
-            let scopes = [&bundle.release.admission, &bundle.release.neighbours.admission];
             let context = JobContext {
                 outages: &bundle.release.outages,
                 is_changed: !is_bystander && (baseline.is_changed || !is_cron_job(&identity)),
-                changes_admission: scopes.iter().any(|scope| scope.covers(&identity.namespace)),
+                changes_admission: bundle.release.admission.covers(&identity.namespace),
                 written_at,
                 is_judging,
                 was_blocked: is_bystander && bundle.release.neighbours.suspects.contains(&identity),

@@ -153,7 +153,13 @@ impl Monitor<'_> {
 
     fn list_first_pods(&mut self, identity: &Identity, read: PodRead, revision: Revision) {
         let has_release = !self.bundle.release.state.needs_baseline;
+        let release = &self.bundle.release;
+        let is_watched = release.is_watched();
+        let recorded = (!release.reads_earlier_exits).then(|| release.state.were_restarting.contains(identity));
         let Some((_, monitor)) = self.current_read(identity, read) else { return };
+        if let Some(was_restarting) = recorded.filter(|_| is_watched) {
+            monitor.restarts().recall(was_restarting);
+        }
         // A failed Job is explained by its last attempt.
         let reported = monitor.finding().filter(|_| !read.had_failed).map(|finding| finding.pod.clone());
         let restarts = monitor.restarts().start_scan();
@@ -164,10 +170,11 @@ impl Monitor<'_> {
             && self.object(identity).is_some_and(|object| object.judged().has_new_template());
         let is_judging = self.bundle.is_judging() && has_release;
         let is_applied = self.object(identity).is_some_and(ObjectState::is_applied);
-        if has_release && is_applied && self.bundle.release.is_watched() && !scan.is_soaking {
+        if has_release && is_applied && is_watched && !scan.is_soaking {
             scan.restarts = Some(restarts);
         }
-        scan.planned_exits = self.object(identity).and_then(|object| object.judged().planned_exits(is_judging));
+        scan.planned_exits =
+            self.object(identity).and_then(|object| object.judged().planned_exits(is_judging, is_watched));
         self.list_pods(identity, read, scan, None);
     }
 
@@ -277,7 +284,11 @@ impl Monitor<'_> {
         let is_certain = is_complete && workload.is_observed && workload.revision().as_ref() == Ok(&scan.revision);
         let (pages, facts) = (scan.pages, scan.facts.clone());
         let counts = scan.restarts.as_ref().is_none_or(|restarts| monitor.on_restarts(restarts, &facts));
+        let was_restarting = scan.restarts.is_some() && monitor.restarts().was_restarting();
         let (finding, stuck) = scan.finish(workload, replaces_stuck_pods);
+        if was_restarting && self.bundle.release.state.were_restarting.insert(identity.clone()) {
+            self.bundle.mark_unsaved(self.now);
+        }
         let finding = if counts { finding.map(Box::new) } else { None };
         self.finish_pod_read(identity, read, ReadResult::Found { finding, facts, pages });
         if let Some(pod) = stuck.filter(|_| replaces_stuck_pods && is_certain) {

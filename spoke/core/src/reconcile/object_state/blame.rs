@@ -79,11 +79,11 @@ impl Judgement<'_> {
         self.object.baseline.is_successor || had_pods && self.object.baseline.symptom.is_none()
     }
 
-    /// Unless it declares them, a new template may exit with 0 only as its predecessor did.
-    /// A crash loop during the soak still counts as one afterwards.
-    pub(crate) fn planned_exits(self, is_judging: bool) -> Option<PlannedExits> {
+    /// Unless it declares them, a new template may exit with 0 only as its predecessor did, and so may a watched container
+    /// with a probe. A crash loop during the soak still counts as one afterwards.
+    pub(crate) fn planned_exits(self, is_judging: bool, is_watched: bool) -> Option<PlannedExits> {
         if self.lasting_workload()?.template.declares_planned_exits {
-            return Some(PlannedExits { run_secs_min: limits::PLANNED_RUN_SECS_MIN, is_server: false });
+            return Some(PlannedExits { run_secs_min: limits::PLANNED_RUN_SECS_MIN, suspects_probes: false });
         }
         let is_crashing = self.pods().is_some_and(|(_, monitor)| {
             monitor.cause().is_some_and(Cause::is_exit) && monitor.planned_run_secs().is_none()
@@ -94,7 +94,11 @@ impl Judgement<'_> {
             let before = self.object.baseline.workload.as_ref()?.planned_run_secs?;
             run_secs_min = run_secs_min.max(before / limits::PLANNED_RUN_FACTOR);
         }
-        Some(PlannedExits { run_secs_min, is_server: self.exposure() != Exposure::Unselected })
+        let is_new_habit = self.pods().is_some_and(|(_, monitor)| {
+            let keeps_exiting = monitor.finding().is_some_and(|finding| finding.is_clean_exit);
+            monitor.was_quiet() && monitor.planned_run_secs().is_none() && (is_watched || keeps_exiting)
+        });
+        Some(PlannedExits { run_secs_min, suspects_probes: is_new_habit || self.exposure() != Exposure::Unselected })
     }
 
     /// Whether it is a worker that a rollout is about to change. Only its Pods show whether it exits by design.

@@ -6,6 +6,7 @@ use super::{Judgement, Loss, ObjectState};
 use crate::limits;
 use crate::object::diff::LiveState;
 use crate::object::health::Workload;
+use crate::object::health::pods::Restarts;
 use crate::object::order;
 use crate::port::Live;
 use crate::reconcile::bundle::reclaim::Reclaim;
@@ -232,12 +233,20 @@ impl ObjectState {
     }
 
     /// Also for the workloads behind it.
-    pub(crate) fn reset_restarts(&mut self, follows_proven: bool) {
+    pub(crate) fn reset_restarts(&mut self) {
         if let Some(monitor) = &mut self.readiness.pods {
-            monitor.restarts().on_new_release(follows_proven);
+            monitor.restarts().on_new_release();
             monitor.in_place.on_new_release();
         }
-        self.owned_mut().for_each(|(_, workload)| workload.reset_restarts(follows_proven));
+        self.owned_mut().for_each(|(_, workload)| workload.reset_restarts());
+    }
+
+    /// Also for the workloads behind it.
+    pub(crate) fn forget_earlier_exits(&mut self) {
+        if let Some(monitor) = &mut self.readiness.pods {
+            *monitor.restarts() = Restarts::default();
+        }
+        self.owned_mut().for_each(|(_, workload)| workload.forget_earlier_exits());
     }
 
     /// Keeps the cause of a failed Job or hook Pod that is about to be deleted.

@@ -36,9 +36,13 @@ pub(crate) struct RestartScan {
 
 impl Restarts {
     /// A fix replaces no Pod either, so each release starts its own count.
-    pub(crate) fn on_new_release(&mut self, follows_proven: bool) {
-        let was_restarting = if follows_proven { None } else { self.was_restarting };
-        *self = Self { was_restarting, ..Self::default() };
+    pub(crate) fn on_new_release(&mut self) {
+        *self = Self { was_restarting: self.was_restarting, ..Self::default() };
+    }
+
+    /// Takes from the ledger what no read can show any more.
+    pub(crate) fn recall(&mut self, was_restarting: bool) {
+        self.was_restarting.get_or_insert(was_restarting);
     }
 
     pub(crate) fn was_restarting(&self) -> bool {
