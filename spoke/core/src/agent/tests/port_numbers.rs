@@ -5,7 +5,7 @@ use proto_model::verdict::Rollback;
 use proto_model::verdict::Verdict::{Failing, Passing};
 use serde_json::{Value as Json, json};
 
-use super::fake::{config, failure};
+use super::fake::{config, failure, permit};
 use super::shop::{SHOP, Shop, deployment, ready, service};
 use crate::port::{Reason, Reply};
 
@@ -116,6 +116,24 @@ fn pods_that_move_away_from_their_service_fail_in_any_bundle() {
         shop.release(&Vec::from_iter(objects(2))).world.reply = only::<9090>;
         shop.pods("web", &[ready()]).after(30).is(Failing, REFUSED);
         assert!(!shop.world.report(SHOP).has_crashing_update(), "without a probe, the Pods may still be starting");
+    }
+}
+
+#[test]
+fn other_pods_behind_a_service_must_answer_too() {
+    let green = || deployment("green", 1);
+    let mut selects_green = front(8080);
+    selects_green["spec"]["selector"]["app"] = "green".into();
+    let mut renamed = web(2, [0, 0]);
+    renamed["metadata"] = green()["metadata"].take();
+    for (before, after) in [
+        (vec![web(1, [0, 0]), green(), front(8080)], vec![web(1, [0, 0]), green(), selects_green]),
+        (vec![web(1, [0, 0]), front(8080)], vec![renamed, front(8080)]),
+    ] {
+        let mut shop = Shop::new(&before);
+        shop.serves(&[("http", 8080)]).world.reply = only::<8080>;
+        shop.assign(&after, permit(1), None).world.reply = only::<9090>;
+        shop.pods("green", &[ready()]).after(30).is(Failing, REFUSED);
     }
 }
 
