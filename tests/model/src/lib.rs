@@ -2,6 +2,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
+//! | [`terms`] | Commits, commands, reports, moves and holds |
 //! | [`rules`] | The model |
 //! | [`world`] | Clusters, flawed releases and a team around the model |
 //! | [`guarantees`] | Judges what happens in that world, without reading the model's state |
@@ -13,4 +14,5 @@ pub mod rules;
 pub mod script;
 pub mod search;
 pub mod switches;
+pub mod terms;
 pub mod world;

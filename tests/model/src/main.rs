@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::{env, fs};
 
 use tests_model::month::{self, Options};
-use tests_model::rules::Rule;
+use tests_model::switches::Rule;
 use tests_model::world::Answer;
 use tests_model::{script, search};
 use tests_months::{Month, shrink};

@@ -10,7 +10,8 @@ use tests_months::setup::Setup;
 use tests_months::{Action, CLUSTERS, Edit, Month, first_tree};
 
 use crate::guarantees::Breach;
-use crate::rules::{Cluster, Rule};
+use crate::switches::Rule;
+use crate::terms::Cluster;
 use crate::world::{Answers, Freeze, Verb, Windows, World};
 pub use declarations::Shape;
 

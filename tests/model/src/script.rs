@@ -2,7 +2,8 @@
 
 mod git;
 
-use crate::rules::{Cluster, Hold, RENDERING, Rule};
+use crate::switches::Rule;
+use crate::terms::{Cluster, Hold, RENDERING};
 use crate::world::{Answer, Freeze, Verb, Windows, World};
 use git::Git;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use tests_model::month::{self, Options};
-use tests_model::rules::Rule;
+use tests_model::switches::Rule;
 use tests_model::{script, search};
 use tests_months::Month;
 use tests_sweep::{quick_or_full, sample_or_whole};

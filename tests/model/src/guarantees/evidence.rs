@@ -2,7 +2,7 @@
 
 use super::ledger::Soak;
 use super::{Finding, Update, require};
-use crate::rules::{Cluster, Field, Metrics, Value, Verdict, Wave};
+use crate::terms::{Cluster, Field, Metrics, Value, Verdict, Wave};
 
 fn is_enough(soak: Soak, wave: &Wave) -> bool {
     let secs = if wave.has_metric_gate { soak.with_good_metrics_secs } else { soak.secs };
@@ -57,7 +57,7 @@ impl Update<'_> {
         let history = &self.checker.history;
         let content = history[self.commit].content(self.id, cluster);
         let mut earlier = (0..self.commit).map(|commit| Self { commit, ..self });
-        content != crate::rules::Content::default() && !earlier.any(|earlier| earlier.gives(cluster, content))
+        content != crate::terms::Content::default() && !earlier.any(|earlier| earlier.gives(cluster, content))
     }
 
     /// Whether the release has worked for the soak in all the wave's clusters that were there for it, within the budget,
@@ -69,7 +69,7 @@ impl Update<'_> {
             let record = self.record(*cluster);
             record.absent_at < since && record.updates.iter().all(|(commit, _)| *commit <= self.commit)
         };
-        let is_empty = |cluster: Cluster| self.gives(cluster, crate::rules::Content::default());
+        let is_empty = |cluster: Cluster| self.gives(cluster, crate::terms::Content::default());
         let members = self.clusters().filter(|cluster| self.is_member(*cluster)).filter(is_settled).filter(was_there);
         let missing = members.filter(|cluster| !self.has_soaked(*cluster) && !is_empty(*cluster)).count();
         let is_candidate = |cluster: &Cluster| {

@@ -1,7 +1,7 @@
 //! Guarantee 1: nothing skips a gate.
 
 use super::{Finding, Update, require};
-use crate::rules::{Cluster, Dependency, RENDERING, Verdict, matches};
+use crate::terms::{Cluster, Dependency, RENDERING, Verdict, matches};
 
 impl Update<'_> {
     pub(super) fn passes_gates(self) -> Finding {
@@ -77,7 +77,7 @@ impl Update<'_> {
     }
 
     /// Whether the commit gives the cluster this content, under labels and a renderer that it has had since.
-    pub(super) fn gives(self, cluster: Cluster, content: crate::rules::Content) -> bool {
+    pub(super) fn gives(self, cluster: Cluster, content: crate::terms::Content) -> bool {
         let own = &self.checker.history[self.commit];
         if own.content(self.id, cluster) == content {
             return true;

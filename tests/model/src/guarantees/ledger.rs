@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::{Checker, Guarantee, require};
-use crate::rules::{Cluster, Commit, Content, Declaration, Field, Metrics, Site, Stage, Value, Verdict, matches};
+use crate::terms::{Cluster, Commit, Content, Declaration, Field, Metrics, Site, Stage, Value, Verdict, matches};
 
 #[derive(Debug, Hash)]
 pub struct Pushed {

@@ -13,7 +13,7 @@ pub use ledger::{Event, Pushed, Seen};
 
 use std::rc::Rc;
 
-use crate::rules::{Cluster, Content, FIELDS, Site, Wave};
+use crate::terms::{Cluster, Content, FIELDS, Site, Wave};
 use ledger::{Ledger, Record};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,7 +1,7 @@
 //! Guarantee 6: the fleet gets to Git's head, and a rollback ends.
 
 use super::{Checker, Guarantee, Update, require};
-use crate::rules::{Cluster, RENDERING};
+use crate::terms::{Cluster, RENDERING};
 
 impl Checker {
     /// Whether the cluster is connected, and so are those in which the application has a dependency.

@@ -2,7 +2,7 @@
 
 use super::ledger::Stopped;
 use super::{Checker, Finding, Guarantee, Update, require};
-use crate::rules::{Cluster, Content, FIELDS, RENDERING, changes};
+use crate::terms::{Cluster, Content, FIELDS, RENDERING, changes};
 
 impl Update<'_> {
     pub(super) fn respects_stops(self) -> Finding {

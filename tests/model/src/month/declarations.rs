@@ -6,7 +6,7 @@ use tests_months::CLUSTERS;
 use tests_months::git::{App, EXTRAS, Env, Quality, Revision, Scope, Tag, Tree};
 use tests_months::setup::{self, DEADLINE_MILLIS, Layout, SOAK_MILLIS, Setup};
 
-use crate::rules::{Declaration, Dependency, Field, Label, Setting, Stage, Value, Wave};
+use crate::terms::{Declaration, Dependency, Field, Label, Setting, Stage, Value, Wave};
 use crate::world::{Effect, Flaw};
 
 // Labels 0 to 2 are the environments, 10 and up name a cluster, and 20 and up a site.

@@ -1,7 +1,6 @@
 //! Rule 8: a release fails only where nothing else can be the cause.
 
-use super::turn::Turn;
-use super::{App, Cluster, Hub, Metrics, Rule, Stage, Verdict};
+use super::*;
 
 impl Hub {
     pub fn report(&mut self, id: usize, cluster: Cluster, verdict: Verdict, metrics: Metrics) {
@@ -15,7 +14,7 @@ impl Hub {
     /// Counts time for the trials of connected clusters. A count stops at the longest time that a rule asks for.
     pub fn elapse(&mut self, secs: u32) {
         for id in 0..self.apps.len() {
-            for cluster in 0..self.sites.len() {
+            for cluster in self.clusters() {
                 let app = &self.apps[id];
                 let Some(mut trial) = app.deployments[cluster].trial else { continue };
                 let Some(turn) = self.judge_of(app, cluster) else { continue };
@@ -43,7 +42,7 @@ impl Hub {
     }
 
     pub(super) fn judge_trials(&mut self, id: usize) {
-        for cluster in 0..self.sites.len() {
+        for cluster in self.clusters() {
             let app = &self.apps[id];
             let Some(mut trial) = app.deployments[cluster].trial else { continue };
             let Some(turn) = self.judge_of(app, cluster) else { continue };
@@ -56,16 +55,12 @@ impl Hub {
             let is_clean = trial.verdict == Verdict::Passing && turn.is_on_course(cluster);
             let passes = !trial.has_passed && is_clean && trial.passing_secs >= turn.soak_secs(cluster);
             let is_convicted = trial.blamed_secs >= turn.wave().grace_secs && self.is_blamed(app, cluster);
-            let works = |other: usize| self.apps[other].deployments[cluster].verdict() == Some(Verdict::Passing);
-            let unseen = app.deployments[cluster]
-                .unseen_beside
-                .iter()
-                .copied()
-                .filter(|other| !works(id) || !works(*other))
-                .collect();
+            let works = Vec::from_iter(
+                self.apps.iter().map(|app| app.deployments[cluster].verdict() == Some(Verdict::Passing)),
+            );
             let App { deployments, proven, .. } = &mut self.apps[id];
             let deployment = &mut deployments[cluster];
-            deployment.unseen_beside = unseen;
+            deployment.unseen_beside.retain(|other| !(works[id] && works[*other]));
             let is_way_back = trial.version.release.is_none() && is_clean;
             if (passes || is_way_back) && deployment.worked.last() != Some(&trial.version) {
                 deployment.worked.push(trial.version);

@@ -1,37 +1,6 @@
 //! Operators' commands for one stage of an application.
 
-use super::{App, Cause, Cluster, Hub, Number, Progress, Release, Stage, Standing, Stop, Verdict, WaveMark};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Command {
-    Approve {
-        release: Number,
-        wave: usize,
-    },
-    /// Lets the release and all newer ones past the stage's stops.
-    Unpin(Number),
-    Pause,
-    /// Ends a pause, and the holds of a restore.
-    Resume,
-    Retry(Number),
-    /// The cluster is left out of this release and older ones.
-    Skip(Cluster, Number),
-    Supersede,
-    Hotfix(Number),
-    Expedite {
-        release: Number,
-        passes_freezes: bool,
-    },
-    /// Withdraws the releases after `base`, up to `last`.
-    Abort {
-        base: Option<Number>,
-        last: Number,
-    },
-    RollBack {
-        base: Option<Number>,
-        last: Number,
-    },
-}
+use super::*;
 
 impl Hub {
     pub fn command(&mut self, id: usize, stage: Stage, command: Command) {
@@ -51,9 +20,8 @@ impl Hub {
             Command::Skip(cluster, release) => app.deployments[cluster].skipped_through = Some(release),
             Command::Supersede => {
                 let marks = app.releases.iter_mut().flat_map(|release| release.marks_mut(stage));
-                for mark in marks.filter(|mark| matches!(mark.progress, Progress::Begun { .. })) {
-                    mark.progress = Progress::Begun { has_overtaken: false };
-                }
+                let overtaking = marks.filter(|mark| mark.progress == Progress::Overtaking);
+                overtaking.for_each(|mark| mark.progress = Progress::Begun);
             }
             Command::Hotfix(release) => {
                 app.releases[release].stages[stage].is_hotfix = true;
@@ -94,7 +62,7 @@ impl App {
             release.stages[stage].standing = Standing::Open;
             // They stay begun, so that the releases which this one has overtaken do not return.
             let begun = release.marks_mut(stage).filter(|mark| mark.progress != Progress::Waiting);
-            begun.for_each(|mark| mark.progress = Progress::Begun { has_overtaken: false });
+            begun.for_each(|mark| mark.progress = Progress::Begun);
         }
         for deployment in self.deployments.iter_mut().filter(|deployment| deployment.stage == Some(stage)) {
             deployment.failed.clear();

@@ -1,7 +1,6 @@
 //! Rules 3 and 4: a wave passes on evidence, and doubt holds.
 
-use super::turn::Turn;
-use super::{Cluster, Content, Field, Hold, Metrics, Rule, Verdict, changes};
+use super::*;
 
 const DEFAULT_SOAK_SECS: u32 = 60;
 
@@ -11,24 +10,16 @@ impl Turn<'_> {
         let is_needed = |cluster: &Cluster| self.is_available(*cluster) || !self.hub.follows(Rule::LeavesAbsent);
         let mut unfinished = self.members().filter(is_needed).filter(|cluster| !self.is_done(*cluster));
         if let Some(cluster) = unfinished.find(|cluster| !self.has_failed(*cluster)) {
-            return Some(if self.hub.is_in_doubt(self.app, cluster) {
-                Hold::Doubt(cluster)
-            } else {
-                Hold::Wave(Some(cluster))
-            });
+            let is_doubted = self.hub.is_in_doubt(self.app, cluster);
+            return Some(if is_doubted { Hold::Doubt(cluster) } else { Hold::Wave(Some(cluster)) });
         }
         let changed: Vec<Cluster> = self.changed().collect();
         let has_witness = self.members().any(|cluster| changed.contains(&cluster) && self.is_done(cluster));
         if !changed.is_empty() && !has_witness && self.hub.follows(Rule::Witness) {
             return Some(Hold::Wave(self.members().find(|cluster| changed.contains(cluster)).or(Some(changed[0]))));
         }
-        let stage = self.wave().stage;
-        let is_in_stage =
-            |cluster: Cluster| self.hub.sites[cluster].is_managed && self.deployment(cluster).stage == Some(stage);
-        if stage + 1 < self.release.stages.len()
-            && !(0..self.hub.sites.len()).any(is_in_stage)
-            && self.hub.follows(Rule::EmptyStages)
-        {
+        let is_empty = !self.hub.clusters().any(|cluster| self.is_in_stage(cluster));
+        if is_empty && self.wave().stage + 1 < self.release.stages.len() && self.hub.follows(Rule::EmptyStages) {
             return Some(Hold::EmptyStage);
         }
         self.earlier_doubt().or_else(|| self.own_doubt(false)).map(Hold::Doubt)
@@ -36,12 +27,9 @@ impl Turn<'_> {
 
     /// Whether the cluster can try the release now.
     pub(super) fn is_available(self, cluster: Cluster) -> bool {
-        let site = self.hub.sites[cluster];
-        let deployment = self.deployment(cluster);
-        if self.is_in(cluster) {
-            site.is_online && deployment.verdict() != Some(Verdict::NoEvidence)
-        } else {
-            self.absence(cluster).is_none() && deployment.release() < Some(self.release.number)
+        match self.is_in(cluster) {
+            true => self.hub.sites[cluster].is_online && self.verdict(cluster) != Some(Verdict::NoEvidence),
+            false => self.absence(cluster).is_none() && self.deployment(cluster).release() < Some(self.release.number),
         }
     }
 
@@ -65,16 +53,9 @@ impl Turn<'_> {
 
     /// The waves whose soak and metric gates apply: this one, and for an untried change the earlier ones too.
     fn standards(self, cluster: Cluster) -> impl Iterator<Item = Self> {
-        let inherits =
-            self.hub.follows(Rule::OneFirst) && self.untried(self.deployment(cluster).content()).next().is_some();
-        let count = if self.stage().is_expedited {
-            0
-        } else if inherits {
-            self.index + 1
-        } else {
-            1
-        };
-        std::iter::once(self).chain(self.earlier()).take(count)
+        let inherits = self.untried(self.deployment(cluster).content()).next().is_some();
+        let waves = std::iter::once(self).chain(self.earlier().take_while(move |_| inherits));
+        waves.take_while(move |_| !self.stage().is_expedited)
     }
 
     pub(super) fn soak_secs(self, cluster: Cluster) -> u32 {
@@ -94,17 +75,18 @@ impl Turn<'_> {
 
     /// The fields whose values have passed nowhere.
     fn untried(self, content: Content) -> impl Iterator<Item = Field> {
-        (0..content.len()).filter(move |field| !self.app.proven.contains(&(*field, content[*field])))
+        let is_new = move |field: &Field| !self.app.proven.contains(&(*field, content[*field]));
+        (0..FIELDS).filter(move |field| is_new(field) && self.hub.follows(Rule::OneFirst))
     }
 
     /// After the first wave: another cluster of the stage that is already trying one of this cluster's untried changes.
     pub(super) fn pioneer(self, cluster: Cluster) -> Option<Cluster> {
-        if self.earlier().next().is_none() || self.stage().is_expedited || !self.hub.follows(Rule::OneFirst) {
+        if self.earlier().next().is_none() || self.stage().is_expedited {
             return None;
         }
         let content = self.content(cluster);
-        let is_new = |field: &Field| changes(self.deployment(cluster).content(), content).any(|other| other == *field);
-        (0..self.hub.sites.len()).find(|other| {
+        let is_new = |field: &Field| self.deployment(cluster).content()[*field] != content[*field];
+        self.hub.clusters().find(|other| {
             let deployment = self.deployment(*other);
             let is_peer = deployment.stage == Some(self.wave().stage) && deployment.trial.is_some();
             let tries = |field: Field| deployment.content()[field] == content[field];
@@ -153,20 +135,17 @@ impl Turn<'_> {
             return None;
         }
         let is_failing = |cluster: Cluster| {
-            let deployment = self.deployment(cluster);
-            let has_tried =
-                deployment.release() == Some(self.release.number) && deployment.verdict() != Some(Verdict::Starting);
-            has_tried && self.hub.is_in_doubt(self.app, cluster)
+            let is_updated = self.deployment(cluster).release() == Some(self.release.number);
+            is_updated && self.verdict(cluster) != Some(Verdict::Starting) && self.hub.is_in_doubt(self.app, cluster)
         };
-        self.members()
-            .filter(|cluster| self.is_troubled(*cluster) && (!goes_first || is_failing(*cluster)))
-            .nth(self.budget())
+        let troubled = self.members().filter(|cluster| self.is_troubled(*cluster));
+        troubled.filter(|cluster| !goes_first || is_failing(*cluster)).nth(self.budget())
     }
 
     /// The cluster is failing, or the last release failed there, and it has yet to show that this one works.
     pub(super) fn is_troubled(self, cluster: Cluster) -> bool {
         let deployment = self.deployment(cluster);
-        let has_worked = deployment.worked.iter().any(|version| version.content == self.content(cluster));
+        let has_worked = deployment.has_worked(self.content(cluster));
         let had_trouble = deployment.trouble.is_some_and(|number| number <= self.release.number);
         let is_failing = deployment.release() <= Some(self.release.number) && self.hub.is_in_doubt(self.app, cluster);
         self.has_failed(cluster) || had_trouble && !has_worked || is_failing && !(has_worked && self.has_passed())

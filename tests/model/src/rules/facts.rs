@@ -3,11 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::Rule;
-use super::input::{Cluster, Commit, Content, Declaration, FIELDS, Field, Metrics, Site, Stage, Value, Verdict};
-
-/// A release's position in [`App::releases`].
-pub type Number = usize;
+use super::*;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Hub {
@@ -58,9 +54,9 @@ pub struct WaveMark {
 pub enum Progress {
     #[default]
     Waiting,
-    Begun {
-        has_overtaken: bool,
-    },
+    Begun,
+    /// Begun in place of a release that was still advancing.
+    Overtaking,
     Passed,
 }
 
@@ -86,7 +82,6 @@ pub enum Standing {
 pub struct Stop {
     pub stage: Stage,
     pub release: Number,
-
     pub cause: Cause,
     /// A person has let this release go on, and so all newer ones.
     pub lifted_from: Option<Number>,
@@ -116,13 +111,6 @@ pub struct Deployment {
     pub unseen_beside: BTreeSet<usize>,
     pub skipped_through: Option<Number>,
     pub is_unconfirmed: bool,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Version {
-    /// `None` for content that the cluster brought along, from another stage or from before a restore.
-    pub release: Option<Number>,
-    pub content: Content,
 }
 
 /// A cluster's assignment, and its result.
@@ -171,6 +159,10 @@ impl Deployment {
     #[must_use]
     pub fn release(&self) -> Option<Number> {
         self.trial?.version.release
+    }
+
+    pub(super) fn has_worked(&self, content: Content) -> bool {
+        self.worked.iter().any(|version| version.content == content)
     }
 
     #[must_use]

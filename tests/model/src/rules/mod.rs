@@ -7,19 +7,17 @@ mod blame;
 mod commands;
 mod evidence;
 mod facts;
-mod input;
 mod pipeline;
 mod releases;
 mod stops;
 mod target;
 mod turn;
 
-pub use commands::Command;
 pub use facts::*;
-pub use input::*;
-pub use target::{Hold, Move};
+use turn::Turn;
 
-pub use crate::switches::Rule;
+use crate::switches::Rule;
+use crate::terms::*;
 
 impl Hub {
     /// Applies the rules until nothing more follows from the facts.
@@ -36,7 +34,16 @@ impl Hub {
         moves
     }
 
+    fn clusters(&self) -> std::ops::Range<Cluster> {
+        0..self.sites.len()
+    }
+
     fn follows(&self, rule: Rule) -> bool {
         self.switched_off != Some(rule)
     }
+}
+
+/// The first hold that applies.
+fn first<const N: usize>(holds: [(Hold, bool); N]) -> Option<Hold> {
+    holds.into_iter().find_map(|(hold, applies)| applies.then_some(hold))
 }

@@ -1,7 +1,6 @@
 //! Rule 2: each wave takes the newest release that is cleared for it.
 
-use super::turn::Turn;
-use super::{Cluster, Hold, Hub, Progress, Rule, Standing, Verdict, WaveMark};
+use super::*;
 
 impl Hub {
     /// Changes one mark, and returns whether it found one to change. A wave that can pass does so before it takes more.
@@ -24,11 +23,11 @@ impl Turn<'_> {
         let canaries = self.choose_canaries();
         let progress = if !self.has_begun() {
             let busy = self.older().rfind(|older| older.has_begun()).filter(|older| older.is_advancing());
-            let is_second = busy.is_some_and(|older| older.mark().progress == Progress::Begun { has_overtaken: true });
+            let is_second = busy.is_some_and(|older| older.mark().progress == Progress::Overtaking);
             if is_second && self.hub.follows(Rule::NotTwice) {
                 return None;
             }
-            Progress::Begun { has_overtaken: busy.is_some() }
+            if busy.is_some() { Progress::Overtaking } else { Progress::Begun }
         } else if canaries != self.mark().canaries {
             self.mark().progress
         } else if self.passing_hold().is_none() {
@@ -52,24 +51,19 @@ impl Turn<'_> {
     pub(super) fn clearance_hold(self) -> Option<Hold> {
         let is_early = self.earlier().next().is_some_and(|previous| !previous.has_passed());
         if self.is_withdrawn() {
-            Some(if self.stage().standing == Standing::Failed { Hold::Failed } else { Hold::Withdrawn })
-        } else if is_early && self.hub.follows(Rule::WaveOrder) {
-            Some(Hold::Wave(None))
-        } else if self.hub.is_reverted(self.app, self.release) {
-            Some(Hold::Withdrawn)
-        } else if self.is_stopped() {
-            Some(Hold::Stopped)
-        } else if !self.has_passed() && self.mark().approvals < self.approvals_needed() {
-            Some(Hold::Approval)
-        } else {
-            None
+            return Some(if self.stage().standing == Standing::Failed { Hold::Failed } else { Hold::Withdrawn });
         }
+        first([
+            (Hold::Wave(None), is_early && self.hub.follows(Rule::WaveOrder)),
+            (Hold::Withdrawn, self.hub.is_reverted(self.app, self.release)),
+            (Hold::Stopped, self.is_stopped()),
+            (Hold::Approval, !self.has_passed() && self.lacks_approval() && self.hub.follows(Rule::Approvals)),
+        ])
     }
 
-    fn approvals_needed(self) -> usize {
-        let today = self.app.declaration.waves.iter().find(|wave| self.is_named_like(wave));
-        let needed = self.wave().approvals.max(today.map_or(0, |wave| wave.approvals));
-        if self.hub.follows(Rule::Approvals) { needed } else { 0 }
+    fn lacks_approval(self) -> bool {
+        let today = self.app.declaration.waves.iter().filter(|wave| self.is_named_like(wave));
+        today.chain([self.wave()]).any(|wave| self.mark().approvals < wave.approvals)
     }
 
     /// Whether some cluster needs only time to get further with this release.
@@ -83,25 +77,20 @@ impl Turn<'_> {
         !self.has_passed() && !self.is_overtaken() && self.clearance_hold().is_none() && available.any(needs_time)
     }
 
-    /// `take` chooses among the clusters that the release changes, and prefers troubled ones. A canary of the previous
-    /// release stays one if this release only undoes what it has.
+    /// `take` chooses among the clusters that the release changes, and prefers troubled ones. Only an update makes a choice
+    /// final. A canary of the previous release stays one if this release only undoes what it has.
     fn choose_canaries(self) -> Vec<Cluster> {
         let Some(take) = self.wave().take else { return Vec::new() };
         let changed: Vec<Cluster> = self.changed().collect();
-        let mut chosen = self.mark().canaries.clone();
-        if let Some(previous) = self.older().rfind(|older| older.has_begun()) {
-            let is_undone = |cluster: &&Cluster| !self.is_in(**cluster) && !changed.contains(cluster);
-            chosen.extend(
-                previous
-                    .mark()
-                    .canaries
-                    .iter()
-                    .filter(is_undone)
-                    .filter(|cluster| !self.mark().canaries.contains(cluster)),
-            );
-        }
-        let is_kept = |cluster: Cluster| self.is_in(cluster) || self.has_failed(cluster) || self.is_available(cluster);
-        chosen.retain(|cluster| self.selects(*cluster) && !self.is_skipped(*cluster) && is_kept(*cluster));
+        let previous = self.older().rfind(|older| older.has_begun());
+        let is_kept = |cluster: Cluster| match self.is_in(cluster) || self.has_failed(cluster) {
+            true => self.mark().canaries.contains(&cluster),
+            false => {
+                let was_canary = previous.is_some_and(|older| older.mark().canaries.contains(&cluster));
+                was_canary && !changed.contains(&cluster) && self.is_available(cluster)
+            }
+        };
+        let mut chosen: Vec<Cluster> = self.selected().filter(|cluster| is_kept(*cluster)).collect();
         let mut candidates: Vec<Cluster> =
             changed.iter().copied().filter(|cluster| self.is_available(*cluster)).collect();
         candidates.sort_by_key(|cluster| !self.is_troubled(*cluster));
@@ -113,17 +102,17 @@ impl Turn<'_> {
                 chosen.push(cluster);
             }
         }
+        chosen.sort_unstable();
         chosen
     }
 
     /// The clusters that the wave could use, and that the release changes since the last one that the wave passed.
     pub(super) fn changed(self) -> impl Iterator<Item = Cluster> {
         let last_passed = self.older().rfind(|older| older.has_passed() && !older.is_withdrawn());
-        (0..self.hub.sites.len()).filter(move |cluster| {
-            let is_taken =
-                || self.hub.turn_of(self.app, self.release, *cluster).is_some_and(|turn| turn.index < self.index);
-            let is_changed = last_passed.is_none_or(|older| older.content(*cluster) != self.content(*cluster));
-            is_changed && self.selects(*cluster) && !is_taken() && !self.is_skipped(*cluster)
+        let is_changed =
+            move |cluster: Cluster| last_passed.is_none_or(|older| older.content(cluster) != self.content(cluster));
+        self.selected().filter(move |cluster| {
+            is_changed(*cluster) && self.wave_of(*cluster).is_none_or(|index| index >= self.index)
         })
     }
 }

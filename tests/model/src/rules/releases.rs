@@ -2,8 +2,7 @@
 
 use std::rc::Rc;
 
-use super::{App, Cluster, Commit, Content, Declaration, Deployment, FIELDS, Hub, RENDERING, Release, Rule};
-use super::{StageMark, Trial, Value, Version, WaveMark, changes, matches};
+use super::*;
 
 impl Hub {
     /// Takes a new head, or the same head with a new renderer.
@@ -22,7 +21,7 @@ impl Hub {
         }
         for id in 0..self.apps.len() {
             if !self.apps[id].has_defect {
-                (0..self.sites.len()).for_each(|cluster| self.place(id, cluster));
+                self.clusters().for_each(|cluster| self.place(id, cluster));
                 self.release(id);
             }
         }
@@ -74,7 +73,7 @@ impl Hub {
             Some(_) => app.declaration.render(&self.head.labels[cluster], self.renderer),
             None => Content::default(),
         };
-        let contents: Vec<Content> = (0..self.sites.len()).map(render).collect();
+        let contents: Vec<Content> = self.clusters().map(render).collect();
         let is_same = |newest: &Release| match self.follows(Rule::EveryChange) {
             true => newest.contents == contents,
             false => newest.declaration.settings == app.declaration.settings,
@@ -108,7 +107,7 @@ impl Hub {
             })
         };
         !self.is_on_branch(release) && self.follows(Rule::ForcePushes)
-            || self.follows(Rule::Reverts) && (0..self.sites.len()).any(is_set_back)
+            || self.follows(Rule::Reverts) && self.clusters().any(is_set_back)
     }
 
     /// An object that has been in several applications stays where it is until the one in Git's head has it.

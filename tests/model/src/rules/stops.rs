@@ -1,7 +1,6 @@
 //! Rules 6 and 7: failures, aborts and rollbacks withdraw releases, and keep their changes from returning.
 
-use super::turn::Turn;
-use super::{App, Cause, Cluster, Content, Field, Hub, Number, Release, Rule, Stage, Standing, Stop, changes};
+use super::*;
 
 impl Hub {
     pub(super) fn fail_releases(&mut self, id: usize) {
@@ -51,10 +50,8 @@ impl Turn<'_> {
         if !slow.is_empty() && !self.has_passed() {
             return Some(slow);
         }
-        let failed: Vec<Cluster> = self
-            .members()
-            .filter(|cluster| self.deployment(*cluster).trouble == number && self.has_failed(*cluster))
-            .collect();
+        let troubled = self.members().filter(|cluster| self.deployment(*cluster).trouble == number);
+        let failed: Vec<Cluster> = troubled.filter(|cluster| self.has_failed(*cluster)).collect();
         (failed.len() > self.budget()).then_some(failed)
     }
 
@@ -90,8 +87,7 @@ impl Turn<'_> {
     fn is_free_of(self, stop: &Stop, base: Option<Number>) -> bool {
         let stopped = &self.app.releases[stop.release];
         let base = base.map(|number| &self.app.releases[number]);
-        let clusters =
-            || (0..self.hub.sites.len()).filter(|cluster| self.deployment(*cluster).stage >= Some(stop.stage));
+        let clusters = || self.hub.clusters().filter(|cluster| self.deployment(*cluster).stage >= Some(stop.stage));
         let reverts = |release: &Release| {
             clusters().all(|cluster| {
                 let before = base.map_or(Content::default(), |base| base.contents[cluster]);

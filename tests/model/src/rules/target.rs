@@ -1,78 +1,35 @@
 //! Rules 5 and 6: what a cluster runs next, and why it waits.
 
-use std::collections::BTreeSet;
-
-use super::turn::Turn;
-use super::{App, Cluster, Dependency, Hub, Rule, Standing, Trial, Verdict, Version, matches};
-
-/// Why a cluster does not run the newest release. A hold that names a cluster waits for that cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hold {
-    Defect,
-    Recovery,
-    Observing,
-    Offline,
-    Suspended,
-    Frozen,
-    Withdrawn,
-    Failed,
-    Stopped,
-    Approval,
-    EmptyStage,
-    Wave(Option<Cluster>),
-    Skipped,
-    Paused,
-    Doubt(Cluster),
-    Untried(Cluster),
-    Dependency,
-    Window,
-    Slot,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Move {
-    pub app: usize,
-    pub cluster: Cluster,
-    pub version: Version,
-    /// The position of the cluster's wave in the policy of the release. `None` for a rollback.
-    pub wave: Option<usize>,
-}
+use super::*;
 
 impl Hub {
     pub(super) fn move_clusters(&mut self, id: usize) -> Vec<Move> {
-        let mut clusters: Vec<Cluster> = (0..self.sites.len()).collect();
+        let mut clusters = Vec::from_iter(self.clusters());
         clusters.sort_by_key(|cluster| !self.is_in_doubt(&self.apps[id], *cluster));
-        let mut moves = Vec::new();
-        for cluster in clusters {
-            let app = &self.apps[id];
-            let Some(next) = self.forward(app, cluster).or_else(|| self.back(app, cluster)) else { continue };
-            let found_damage = self.failing(cluster).any(|broken| self.needs(broken, app));
-            let is_broken = self.failing(cluster).any(|broken| broken.id == id);
-            let is_return = next.wave.is_none();
-            let trial = Trial {
-                version: next.version,
-                is_return,
-                has_passed: is_return,
-                found_damage,
-                is_broken,
-                ..Trial::default()
-            };
-            let is_slow = self.judge_of(app, cluster).is_some_and(|turn| turn.is_slow(cluster));
-            let was_in_doubt = is_slow || self.is_in_doubt(app, cluster);
+        let moves = clusters.into_iter().filter_map(|cluster| {
+            let next = self.forward(&self.apps[id], cluster).or_else(|| self.back(&self.apps[id], cluster));
+            next.inspect(|next| self.start_trial(*next))
+        });
+        moves.collect()
+    }
 
-            let has_worked =
-                app.deployments[cluster].worked.iter().any(|version| version.content == next.version.content);
-            let unseen = if is_return && has_worked { BTreeSet::new() } else { (0..self.apps.len()).collect() };
-            let deployment = &mut self.apps[id].deployments[cluster];
-            deployment.unseen_beside = unseen;
-            if was_in_doubt {
-                deployment.doubted.insert(deployment.content());
-                deployment.trouble = deployment.release().or(Some(0));
-            }
-            deployment.trial = Some(trial);
-            moves.push(next);
+    fn start_trial(&mut self, Move { app: id, cluster, version, wave }: Move) {
+        let app = &self.apps[id];
+        let found_damage = self.failing(cluster).any(|broken| self.needs(broken, app));
+        let is_broken = self.failing(cluster).any(|broken| broken.id == id);
+        let is_slow = self.judge_of(app, cluster).is_some_and(|turn| turn.is_slow(cluster));
+        let was_in_doubt = is_slow || self.is_in_doubt(app, cluster);
+        let is_return = wave.is_none();
+        let is_known = is_return && app.deployments[cluster].has_worked(version.content);
+        let unseen = if is_known { 0..0 } else { 0..self.apps.len() };
+        let deployment = &mut self.apps[id].deployments[cluster];
+        deployment.unseen_beside = unseen.collect();
+        if was_in_doubt {
+            deployment.doubted.insert(deployment.content());
+            deployment.trouble = deployment.release().or(Some(0));
         }
-        moves
+        deployment.trial =
+            Some(Trial { version, is_return, has_passed: is_return, found_damage, is_broken, ..Trial::default() });
     }
 
     /// The release that the cluster's wave is working on, or else the last one that it has passed.
@@ -103,12 +60,8 @@ impl Hub {
         let is_asked =
             turn.stage().standing == Standing::RolledBack || turn.wave().rolls_back && turn.has_failed(cluster);
         let site = self.sites[cluster];
-        if !is_asked
-            || !site.is_online
-            || site.is_suspended
-            || !turn.has_slot(cluster)
-            || !self.follows(Rule::Rollbacks)
-        {
+        let is_reachable = site.is_online && !site.is_suspended;
+        if !(is_asked && is_reachable && turn.has_slot(cluster) && self.follows(Rule::Rollbacks)) {
             return None;
         }
         let earlier = app.live().iter().take_while(|release| release.number < turn.release.number);
@@ -141,11 +94,8 @@ impl Hub {
         if own.is_in(cluster) {
             return (own.deployment(cluster).verdict() == Some(Verdict::Undone)).then_some((Hold::Failed, own.index));
         }
-        let front = own
-            .earlier()
-            .take_while(|turn| !turn.has_passed() || turn.clearance_hold().is_some())
-            .last()
-            .unwrap_or(own);
+        let unpassed = own.earlier().take_while(|turn| !turn.has_passed() || turn.clearance_hold().is_some());
+        let front = unpassed.last().unwrap_or(own);
         let hold = own.absence(cluster).or_else(|| front.clearance_hold()).or_else(|| match front.has_begun() {
             true if front.index == own.index => own.hold(cluster),
             true => front.passing_hold(),
@@ -165,61 +115,39 @@ impl Turn<'_> {
         let site = self.hub.sites[cluster];
         let deployment = self.deployment(cluster);
         let is_unsettled = deployment.trial.is_none() && self.app.deployments.iter().any(|other| other.is_unconfirmed);
-        if self.app.has_defect {
-            Some(Hold::Defect)
-        } else if !site.is_online {
-            Some(Hold::Offline)
-        } else if self.hub.awaits_resume || deployment.is_unconfirmed || is_unsettled {
-            Some(Hold::Recovery)
-        } else if site.is_suspended {
-            Some(Hold::Suspended)
-        } else if site.is_frozen && !self.stage().passes_freezes && self.hub.follows(Rule::Freezes) {
-            Some(Hold::Frozen)
-        } else {
-            None
-        }
+        first([
+            (Hold::Defect, self.app.has_defect),
+            (Hold::Offline, !site.is_online),
+            (Hold::Recovery, self.hub.awaits_resume || deployment.is_unconfirmed || is_unsettled),
+            (Hold::Suspended, site.is_suspended),
+            (Hold::Frozen, site.is_frozen && !self.stage().passes_freezes && self.hub.follows(Rule::Freezes)),
+        ])
     }
 
     /// Why a cluster does not start a release that its wave has begun.
     pub(super) fn hold(self, cluster: Cluster) -> Option<Hold> {
-        if let Some(hold) = self.absence(cluster) {
-            return Some(hold);
-        }
         // An empty cluster has nothing to lose by taking what its wave has passed.
         let is_at_risk = self.deployment(cluster).trial.is_some() || !self.has_passed();
-        let own_doubt = if is_at_risk { self.own_doubt(self.is_troubled(cluster)) } else { None };
+        let is_paused = self.app.paused.contains(&self.wave().stage) && self.hub.follows(Rule::Pauses);
         let needs_window = self.wave().has_windows && !self.stage().is_expedited && self.hub.follows(Rule::Windows);
-        if self.is_skipped(cluster) {
-            Some(Hold::Skipped)
-        } else if self.has_failed(cluster) {
-            Some(Hold::Failed)
-        } else if is_at_risk && self.app.paused.contains(&self.wave().stage) && self.hub.follows(Rule::Pauses) {
-            Some(Hold::Paused)
-        } else if let Some(failing) = self.earlier_doubt().or(own_doubt) {
-            Some(Hold::Doubt(failing))
-        } else if let Some(pioneer) = self.pioneer(cluster) {
-            Some(Hold::Untried(pioneer))
-        } else if self.release.declaration.dependencies.iter().any(|dependency| self.awaits(dependency, cluster)) {
-            Some(Hold::Dependency)
-        } else if needs_window && !self.hub.sites[cluster].is_window_open {
-            Some(Hold::Window)
-        } else if !self.has_slot(cluster) {
-            Some(Hold::Slot)
-        } else {
-            None
-        }
+        let mut dependencies = self.release.declaration.dependencies.iter();
+        self.absence(cluster)
+            .or_else(|| self.is_skipped(cluster).then_some(Hold::Skipped))
+            .or_else(|| self.has_failed(cluster).then_some(Hold::Failed))
+            .or_else(|| (is_at_risk && is_paused).then_some(Hold::Paused))
+            .or_else(|| self.earlier_doubt().map(Hold::Doubt))
+            .or_else(|| is_at_risk.then(|| self.own_doubt(self.is_troubled(cluster)))?.map(Hold::Doubt))
+            .or_else(|| self.pioneer(cluster).map(Hold::Untried))
+            .or_else(|| dependencies.any(|dependency| self.awaits(dependency, cluster)).then_some(Hold::Dependency))
+            .or_else(|| (needs_window && !self.hub.sites[cluster].is_window_open).then_some(Hold::Window))
+            .or_else(|| (!self.has_slot(cluster)).then_some(Hold::Slot))
     }
 
     fn has_slot(self, cluster: Cluster) -> bool {
-        let is_updating = |other: &Cluster| {
-            *other != cluster
-                && self.hub.sites[*other].is_online
-                && self.deployment(*other).verdict() == Some(Verdict::Starting)
-        };
-        let limit = self.wave().max_concurrent;
-        let is_full = limit.is_some_and(|limit| self.members().filter(is_updating).count() >= limit);
-        let is_blocked = is_full && self.hub.follows(Rule::Slots) || self.would_confuse_the_site(cluster);
-        !is_blocked
+        let others = self.members().filter(|other| *other != cluster && self.hub.sites[*other].is_online);
+        let updating = others.filter(|other| self.verdict(*other) == Some(Verdict::Starting));
+        let is_full = self.wave().max_concurrent.is_some_and(|limit| updating.count() >= limit);
+        !(is_full && self.hub.follows(Rule::Slots) || self.would_confuse_the_site(cluster))
     }
 
     /// A site with `revertIfCutOff` takes one unconfirmed update at a time, so that it knows which to undo.
@@ -235,10 +163,8 @@ impl Turn<'_> {
         let Some(other) = self.hub.apps.iter().find(|app| app.declaration.name == dependency.name) else {
             return false;
         };
-        let due = other
-            .live()
-            .iter()
-            .rfind(|release| release.commit <= self.release.commit && self.hub.is_on_branch(release));
+        let mut on_branch = other.live().iter().filter(|release| self.hub.is_on_branch(release));
+        let due = on_branch.rfind(|release| release.commit <= self.release.commit);
         let due = due.filter(|release| dependency.until_current || release.commit == self.release.commit);
         let is_behind = |place: Cluster| {
             let deployment = &other.deployments[place];

@@ -1,6 +1,6 @@
 //! One release at one of its waves, which is what most rules are about.
 
-use super::{App, Cluster, Content, Deployment, Hub, Progress, Release, StageMark, Wave, WaveMark, matches};
+use super::*;
 
 #[derive(Clone, Copy)]
 pub(super) struct Turn<'a> {
@@ -56,23 +56,33 @@ impl<'a> Turn<'a> {
         self.deployment(cluster).content() == self.content(cluster)
     }
 
+    pub(super) fn verdict(self, cluster: Cluster) -> Option<Verdict> {
+        self.deployment(cluster).verdict()
+    }
+
     pub(super) fn is_skipped(self, cluster: Cluster) -> bool {
         self.deployment(cluster).skipped_through >= Some(self.release.number)
     }
 
-    pub(super) fn selects(self, cluster: Cluster) -> bool {
-        let is_in_stage =
-            self.hub.sites[cluster].is_managed && self.deployment(cluster).stage == Some(self.wave().stage);
-        is_in_stage && matches(&self.wave().selector, &self.hub.head.labels[cluster])
+    pub(super) fn is_in_stage(self, cluster: Cluster) -> bool {
+        self.hub.sites[cluster].is_managed && self.deployment(cluster).stage == Some(self.wave().stage)
     }
 
-    /// The wave's clusters, without the skipped ones.
+    fn selects(self, cluster: Cluster) -> bool {
+        self.is_in_stage(cluster) && matches(&self.wave().selector, &self.hub.head.labels[cluster])
+    }
+
+    /// The clusters that the wave's selector matches, without the skipped ones.
+    pub(super) fn selected(self) -> impl Iterator<Item = Cluster> {
+        self.hub.clusters().filter(move |cluster| self.selects(*cluster) && !self.is_skipped(*cluster))
+    }
+
+    pub(super) fn wave_of(self, cluster: Cluster) -> Option<usize> {
+        self.hub.turn_of(self.app, self.release, cluster).map(|turn| turn.index)
+    }
+
     pub(super) fn members(self) -> impl Iterator<Item = Cluster> {
-        (0..self.hub.sites.len()).filter(move |cluster| {
-            let is_own =
-                || self.hub.turn_of(self.app, self.release, *cluster).is_some_and(|turn| turn.index == self.index);
-            self.selects(*cluster) && is_own() && !self.is_skipped(*cluster)
-        })
+        self.selected().filter(move |cluster| self.wave_of(*cluster) == Some(self.index))
     }
 
     pub(super) fn budget(self) -> usize {
@@ -89,19 +99,15 @@ impl<'a> Turn<'a> {
         .skip(1)
     }
 
-    /// The same wave in other releases. A wave is known by its stage and its name.
-    pub(super) fn in_releases(self, releases: &'a [Release]) -> impl DoubleEndedIterator<Item = Self> {
-        releases.iter().filter_map(move |release| {
-            let index = release.declaration.waves.iter().position(|wave| self.is_named_like(wave))?;
-            Some(Self { release, index, ..self })
-        })
-    }
-
+    /// A wave is known by its stage and its name.
     pub(super) fn is_named_like(self, wave: &Wave) -> bool {
         wave.stage == self.wave().stage && wave.name == self.wave().name
     }
 
+    /// The same wave in older releases.
     pub(super) fn older(self) -> impl DoubleEndedIterator<Item = Self> {
-        self.in_releases(&self.app.releases[self.app.first_release..self.release.number])
+        let releases = self.app.releases[self.app.first_release..self.release.number].iter();
+        releases
+            .filter_map(move |release| self.hub.turns(self.app, release).find(|turn| self.is_named_like(turn.wave())))
     }
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::str::FromStr;
 
 use super::Outcome;
-use crate::rules::{Cluster, Declaration, Dependency, Field, Label, RENDERING, Setting, Value, Wave};
+use crate::terms::{Cluster, Declaration, Dependency, Field, Label, RENDERING, Setting, Value, Wave};
 use crate::world::{Effect, Flaw, World};
 
 const GRACE_SECS: u32 = 30;

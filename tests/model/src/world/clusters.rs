@@ -2,7 +2,7 @@
 
 use super::{DAY_SECS, STEP_SECS, World};
 use crate::guarantees::Seen;
-use crate::rules::{Cluster, Content, Field, Label, Metrics, Site, Value, Verdict, matches};
+use crate::terms::{Cluster, Content, Field, Label, Metrics, Site, Value, Verdict, matches};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Place {

@@ -2,7 +2,8 @@
 
 use super::World;
 use crate::guarantees::Event;
-use crate::rules::{App, Cause, Cluster, Command, Hold, Number, Progress, Release, Stage, Standing};
+use crate::rules::{App, Cause, Progress, Release, Standing};
+use crate::terms::{Cluster, Command, Hold, Number, Stage};
 
 /// A command as typed. Commits have their numbers, and waves count from the stage's first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

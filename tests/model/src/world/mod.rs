@@ -12,7 +12,9 @@ use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
 use crate::guarantees::{Checker, Event, Pushed};
-use crate::rules::{Cause, Cluster, Commit, Content, Declaration, Hub, Label, Move, Rule, Trial, Value};
+use crate::rules::{Cause, Hub, Trial};
+use crate::switches::Rule;
+use crate::terms::{Cluster, Commit, Content, Declaration, Label, Move, Value};
 
 /// Time passes in steps of this length. An update takes one step to start.
 pub const STEP_SECS: u32 = 10;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Effect, World};
-use crate::rules::{Cause, Cluster, Command, Hold, Stage, Standing};
+use crate::rules::{Cause, Standing};
+use crate::terms::{Cluster, Command, Hold, Stage};
 
 /// Why a person had to act, from the most ordinary reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,9 +1,11 @@
-//! The model's input: commits, the state of each site, and reports.
+//! The terms that the model, the world and the checker share: what goes into a hub, and what comes out.
 
 use std::rc::Rc;
 
 pub type Cluster = usize;
 pub type Stage = usize;
+/// A release's position among those of its application.
+pub type Number = usize;
 pub type Label = u8;
 /// One object, or one variable. All applications share the numbers, so an object can move between them.
 pub type Field = usize;
@@ -103,6 +105,77 @@ pub enum Metrics {
     NoData,
     Good,
     Bad,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Command {
+    Approve {
+        release: Number,
+        wave: usize,
+    },
+    /// Lets the release and all newer ones past the stage's stops.
+    Unpin(Number),
+    Pause,
+    /// Ends a pause, and the holds of a restore.
+    Resume,
+    Retry(Number),
+    /// The cluster is left out of this release and older ones.
+    Skip(Cluster, Number),
+    Supersede,
+    Hotfix(Number),
+    Expedite {
+        release: Number,
+        passes_freezes: bool,
+    },
+    /// Withdraws the releases after `base`, up to `last`.
+    Abort {
+        base: Option<Number>,
+        last: Number,
+    },
+    RollBack {
+        base: Option<Number>,
+        last: Number,
+    },
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Version {
+    /// `None` for content that the cluster brought along, from another stage or from before a restore.
+    pub release: Option<Number>,
+    pub content: Content,
+}
+
+/// Why a cluster does not run the newest release. A hold that names a cluster waits for that cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    Defect,
+    Recovery,
+    Observing,
+    Offline,
+    Suspended,
+    Frozen,
+    Withdrawn,
+    Failed,
+    Stopped,
+    Approval,
+    EmptyStage,
+    Wave(Option<Cluster>),
+    Skipped,
+    Paused,
+    Doubt(Cluster),
+    Untried(Cluster),
+    Dependency,
+    Window,
+    Slot,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Move {
+    pub app: usize,
+    pub cluster: Cluster,
+    pub version: Version,
+    /// The position of the cluster's wave in the policy of the release. `None` for a rollback.
+    pub wave: Option<usize>,
 }
 
 #[must_use]
