@@ -32,13 +32,10 @@ impl Hub {
         }
     }
 
-    /// The wave whose settings judge a cluster's trial: that of the newest release to have reached it with this content.
+    /// The wave whose settings judge a cluster's trial. The newest release speaks for content that a cluster brought along.
     pub(super) fn judge_of<'a>(&'a self, app: &'a App, cluster: Cluster) -> Option<Turn<'a>> {
-        let deployment = &app.deployments[cluster];
-        let releases = app.live().iter().rev().filter(|release| release.contents[cluster] == deployment.content());
-        let reached = releases.filter_map(|release| self.turn_of(app, release, cluster)).find(|turn| turn.has_begun());
-        let own = deployment.release().map_or(app.newest(), |number| &app.releases[number]);
-        reached.or_else(|| self.turn_of(app, own, cluster))
+        let release = app.deployments[cluster].release().map_or(app.newest(), |number| &app.releases[number]);
+        self.turn_of(app, release, cluster)
     }
 
     pub(super) fn judge_trials(&mut self, id: usize) {

@@ -103,19 +103,13 @@ impl Turn<'_> {
         let stage = self.wave().stage;
         self.earlier().take_while(|turn| turn.wave().stage + 1 >= stage).find_map(|turn| {
             let counts = |cluster: &Cluster| turn.wave().stage == stage || turn.is_in(*cluster);
-            let is_failing =
-                |cluster: &Cluster| counts(cluster) && turn.is_unwell(*cluster) || turn.was_doubted(*cluster);
+            let is_failing = |cluster: &Cluster| {
+                counts(cluster) && self.hub.is_in_doubt(self.app, *cluster) || turn.was_doubted(*cluster)
+            };
             let mut failing = turn.members().filter(is_failing);
             let slow = turn.members().filter(counts).find(|cluster| turn.is_slow(*cluster));
             slow.or_else(|| failing.nth(turn.budget()))
         })
-    }
-
-    /// The cluster is in doubt, or has yet to recover from that.
-    fn is_unwell(self, cluster: Cluster) -> bool {
-        let deployment = self.deployment(cluster);
-        let is_trying = deployment.trial.is_some_and(|trial| !trial.has_passed || trial.verdict == Verdict::Starting);
-        self.hub.is_in_doubt(self.app, cluster) || deployment.trouble.is_some() && is_trying
     }
 
     /// Replacing a release does not clear its name.
