@@ -239,7 +239,7 @@ impl Script {
     fn expect_owner(&self, object: &str, label: &str, app: &str) -> Outcome {
         let field = self.git.field(object)?;
         let expected = if app == "nobody" { None } else { Some(self.git.app(app)?) };
-        let mut owners = self.git.clusters(label)?.into_iter().map(|cluster| self.world.hub.owners[cluster][field]);
+        let mut owners = self.git.clusters(label)?.into_iter().map(|cluster| self.world.owners[cluster][field]);
         owners.find(|owner| *owner != expected).map_or(Ok(()), |owner| Err(format!("the owner is {owner:?}")))
     }
 }

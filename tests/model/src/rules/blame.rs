@@ -14,13 +14,13 @@ impl Hub {
     /// Counts time for the trials of connected clusters. A count stops at the longest time that a rule asks for.
     pub fn elapse(&mut self, secs: u32) {
         for id in 0..self.apps.len() {
+            let turns = self.apps[id].live().iter().flat_map(|release| self.turns(&self.apps[id], release));
+            let longest_secs = turns.map(Turn::own_soak_secs).max().unwrap_or(0);
             for cluster in self.clusters() {
                 let app = &self.apps[id];
                 let Some(mut trial) = app.deployments[cluster].trial else { continue };
                 let Some(turn) = self.judge_of(app, cluster) else { continue };
                 let secs = if self.sites[cluster].is_online { secs } else { 0 };
-                let turns = self.turns(app, turn.release).chain(self.turns(app, app.newest()));
-                let longest_secs = turns.map(Turn::own_soak_secs).max().unwrap_or(0);
                 if trial.verdict == Verdict::Passing && turn.is_on_course(cluster) {
                     trial.passing_secs = longest_secs.min(trial.passing_secs + secs);
                 }
@@ -39,6 +39,7 @@ impl Hub {
     }
 
     pub(super) fn judge_trials(&mut self, id: usize) {
+        let mut proven = Vec::new();
         for cluster in self.clusters() {
             let app = &self.apps[id];
             let Some(mut trial) = app.deployments[cluster].trial else { continue };
@@ -55,8 +56,7 @@ impl Hub {
             let works = Vec::from_iter(
                 self.apps.iter().map(|app| app.deployments[cluster].verdict() == Some(Verdict::Passing)),
             );
-            let App { deployments, proven, .. } = &mut self.apps[id];
-            let deployment = &mut deployments[cluster];
+            let deployment = &mut self.apps[id].deployments[cluster];
             deployment.unseen_beside.retain(|other| !(works[id] && works[*other]));
             let is_way_back = trial.version.release.is_none() && is_clean;
             if (passes || is_way_back) && deployment.worked.last() != Some(&trial.version) {
@@ -75,6 +75,7 @@ impl Hub {
             }
             deployment.trial = Some(trial);
         }
+        self.apps[id].proven.extend(proven);
     }
 
     /// Whether `app` needs `other` in the same cluster.

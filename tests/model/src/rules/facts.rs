@@ -12,8 +12,6 @@ pub struct Hub {
     pub renderer: Value,
     pub sites: Vec<Site>,
     pub apps: Vec<App>,
-    /// For each cluster and object, the application that owns it there.
-    pub owners: Vec<[Option<usize>; FIELDS]>,
     pub awaits_resume: bool,
 }
 

@@ -30,7 +30,6 @@ impl Hub {
             while !self.apps[id].has_defect && self.advance_a_wave(id) {}
             moves.extend(self.move_clusters(id));
         }
-        self.assign_owners();
         moves
     }
 

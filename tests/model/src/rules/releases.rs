@@ -110,30 +110,17 @@ impl Hub {
             || self.follows(Rule::Reverts) && self.clusters().any(is_set_back)
     }
 
-    /// An object that has been in several applications stays where it is until the one in Git's head has it.
-    pub(super) fn assign_owners(&mut self) {
-        self.owners.resize(self.sites.len(), [None; FIELDS]);
-        for field in 0..RENDERING {
-            let heir = self.apps.iter().find(|app| app.declaration.declares(field));
-            let has_had = |app: &&App| app.releases.iter().any(|release| release.declaration.declares(field));
-            let is_declared = self.head.applications.iter().any(|declaration| declaration.declares(field));
-            let has_moved = self.apps.iter().filter(has_had).count() > 1;
-            for cluster in 0..self.sites.len() {
-                let holds = |app: &&App| app.deployments[cluster].content()[field] != 0;
-                let owner = self.owners[cluster][field].map(|id| &self.apps[id]);
-                let stays = |app: &&App| {
-                    holds(app)
-                        || self.follows(Rule::Owners) && is_declared && (has_moved || !app.declaration.declares(field))
-                };
-                let next = heir.filter(holds).or(owner.filter(stays)).or_else(|| self.apps.iter().find(holds));
-                self.owners[cluster][field] = next.map(|app| app.id);
-            }
-        }
+    /// An object that Git's head declares is not deleted if it has been in several applications.
+    #[must_use]
+    pub fn may_delete(&self, app: &App, field: Field) -> bool {
+        let has_had = |app: &&App| app.releases.iter().any(|release| release.declaration.declares(field));
+        let is_declared = self.head.applications.iter().any(|declaration| declaration.declares(field));
+        let is_own = app.declaration.declares(field) && self.apps.iter().filter(has_had).count() <= 1;
+        is_own || !is_declared || !self.follows(Rule::Owners)
     }
 
     /// The cluster was reinstalled, and runs nothing.
     pub fn replace(&mut self, cluster: Cluster) {
-        self.owners[cluster] = [None; FIELDS];
         for app in &mut self.apps {
             app.deployments[cluster].trial = None;
             app.deployments[cluster].worked.clear();

@@ -95,11 +95,11 @@ impl Turn<'_> {
                     .all(|field| release.contents[cluster][field] == before[field])
             })
         };
-        let is_back = stopped.declaration.settings.iter().any(|setting| {
-            let is_new = base.is_none_or(|base| !base.declaration.settings.contains(setting));
-            let is_used = clusters().any(|cluster| self.content(cluster)[setting.field] == setting.value);
-            is_new && is_used && self.release.declaration.settings.contains(setting)
-        });
+        let is_stopped = |(field, value): (Field, Value)| {
+            let has = |release: &Release| release.contents.iter().any(|content| content[field] == value);
+            value != 0 && has(stopped) && !base.is_some_and(has)
+        };
+        let is_back = clusters().any(|cluster| self.content(cluster).into_iter().enumerate().any(is_stopped));
         !is_back && self.app.releases[stop.release + 1..=self.release.number].iter().any(reverts)
     }
 }

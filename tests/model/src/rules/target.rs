@@ -1,16 +1,33 @@
 //! Rules 5 and 6: what a cluster runs next, and why it waits.
 
+use std::cmp::Reverse;
+
 use super::*;
 
 impl Hub {
+    /// All clusters decide at the same moment. They then compete for slots and for untried changes, troubled ones first.
     pub(super) fn move_clusters(&mut self, id: usize) -> Vec<Move> {
-        let mut clusters = Vec::from_iter(self.clusters());
-        clusters.sort_by_key(|cluster| !self.is_in_doubt(&self.apps[id], *cluster));
-        let moves = clusters.into_iter().filter_map(|cluster| {
-            let next = self.forward(&self.apps[id], cluster).or_else(|| self.back(&self.apps[id], cluster));
-            next.inspect(|next| self.start_trial(*next))
+        let app = &self.apps[id];
+        let wishes =
+            self.clusters().filter_map(|cluster| self.forward(app, cluster).or_else(|| self.back(app, cluster)));
+        let mut moves = Vec::from_iter(wishes);
+        moves.sort_by_cached_key(|next| {
+            let order = self.turn_for(*next).map(|turn| (Reverse(turn.release.number), turn.index));
+            (!self.is_in_doubt(app, next.cluster), next.wave.is_some(), order)
         });
-        moves.collect()
+        moves.retain(|next| {
+            let is_second = |turn: Turn| next.wave.is_some() && turn.pioneer(next.cluster).is_some();
+            let may_start = self.turn_for(*next).is_some_and(|turn| turn.has_slot(next.cluster) && !is_second(turn));
+            may_start.then(|| self.start_trial(*next)).is_some()
+        });
+        moves
+    }
+
+    /// A rollback takes its slot in the wave of the release that it undoes.
+    fn turn_for(&self, next: Move) -> Option<Turn<'_>> {
+        let app = &self.apps[next.app];
+        let release = if next.wave.is_some() { next.version.release } else { app.deployments[next.cluster].release() };
+        self.turn_of(app, &app.releases[release?], next.cluster)
     }
 
     fn start_trial(&mut self, Move { app: id, cluster, version, wave }: Move) {
@@ -21,9 +38,11 @@ impl Hub {
         let was_in_doubt = is_slow || self.is_in_doubt(app, cluster);
         let is_return = wave.is_none();
         let is_known = is_return && app.deployments[cluster].has_worked(version.content);
-        let unseen = if is_known { 0..0 } else { 0..self.apps.len() };
+        let exposed =
+            self.apps.iter().filter(|other| other.id == id || app.declaration.watches_all || self.needs(other, app));
+        let unseen = if is_known { Vec::new() } else { exposed.map(|other| other.id).collect() };
         let deployment = &mut self.apps[id].deployments[cluster];
-        deployment.unseen_beside = unseen.collect();
+        deployment.unseen_beside = unseen.into_iter().collect();
         if was_in_doubt {
             deployment.doubted.insert(deployment.content());
             deployment.trouble = deployment.release().or(Some(0));

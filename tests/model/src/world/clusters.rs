@@ -2,7 +2,8 @@
 
 use super::{DAY_SECS, STEP_SECS, World};
 use crate::guarantees::Seen;
-use crate::terms::{Cluster, Content, Field, Label, Metrics, Site, Value, Verdict, matches};
+use crate::rules::App;
+use crate::terms::{Cluster, Content, Field, Label, Metrics, RENDERING, Site, Value, Verdict, matches};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Place {
@@ -172,6 +173,21 @@ impl World {
             self.places[cluster].is_cut_off = self.is_cut_off(cluster);
         }
         has_aged
+    }
+
+    /// A spoke gives an object to its owner in Git's head as soon as that has it, and deletes it only if the hub allows.
+    pub(super) fn assign_owners(&mut self) {
+        let apps = &self.hub.apps;
+        for field in 0..RENDERING {
+            let heir = apps.iter().find(|app| app.declaration.declares(field));
+            for (cluster, owners) in self.owners.iter_mut().enumerate() {
+                let holds = |app: &&App| app.deployments[cluster].content()[field] != 0;
+                let owner = owners[field].map(|id| &apps[id]);
+                let stays = |app: &&App| holds(app) || !self.hub.may_delete(app, field);
+                owners[field] =
+                    heir.filter(holds).or(owner.filter(stays)).or(apps.iter().find(holds)).map(|app| app.id);
+            }
+        }
     }
 
     fn is_cut_off(&self, cluster: Cluster) -> bool {

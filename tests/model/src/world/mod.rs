@@ -14,7 +14,7 @@ use std::rc::Rc;
 use crate::guarantees::{Checker, Event, Pushed};
 use crate::rules::{Cause, Hub, Trial};
 use crate::switches::Rule;
-use crate::terms::{Cluster, Commit, Content, Declaration, Label, Move, Value};
+use crate::terms::{Cluster, Commit, Content, Declaration, FIELDS, Label, Move, Value};
 
 /// Time passes in steps of this length. An update takes one step to start.
 pub const STEP_SECS: u32 = 10;
@@ -27,6 +27,8 @@ pub struct World {
     pub places: Vec<Place>,
     /// By application, and then by cluster.
     pub workloads: Vec<Vec<Workload>>,
+    /// For each cluster and object, the application that owns it there.
+    pub owners: Vec<[Option<usize>; FIELDS]>,
     pub flaws: Vec<Flaw>,
     pub freezes: Vec<Freeze>,
     pub windows: Windows,
@@ -45,12 +47,14 @@ impl World {
         let count = cluster_names.len();
         let hub = Hub { switched_off, sites: vec![Default::default(); count], ..Hub::default() };
         let places = vec![Place::default(); count];
-        Self { hub, places, renderer: 1, cluster_names: Rc::new(cluster_names), ..Self::default() }
+        let owners = vec![[None; FIELDS]; count];
+        Self { hub, places, owners, renderer: 1, cluster_names: Rc::new(cluster_names), ..Self::default() }
     }
 
     /// Feeds in everything that affects the future, except the time of day.
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
-        (&self.hub, &self.checker, &self.places, &self.workloads, &self.flaws, &self.freezes).hash(hasher);
+        (&self.hub, &self.checker, &self.places, &self.workloads, &self.owners, &self.flaws, &self.freezes)
+            .hash(hasher);
         if let Some(backup) = &self.backup {
             backup.fingerprint(hasher);
         }
@@ -137,7 +141,6 @@ impl World {
             |id: usize| self.workloads[id].iter().map(|workload| workload.content).collect::<Vec<Option<Content>>>();
         let reported: Vec<_> = lost.apps.iter().map(|app| (Rc::clone(&app.declaration), running(app.id))).collect();
         self.hub.sites = self.sites();
-        self.hub.owners = lost.owners;
         self.hub.restore(head, self.renderer, &reported);
         self.decide();
     }
@@ -152,6 +155,7 @@ impl World {
         self.places[cluster] =
             Place { has_joined: true, is_suspended: self.places[cluster].is_suspended, ..Place::default() };
         self.workloads.iter_mut().for_each(|workloads| workloads[cluster] = Workload::default());
+        self.owners[cluster] = [None; FIELDS];
         self.hub.replace(cluster);
         self.checker.replace(cluster);
         self.decide();
@@ -173,7 +177,8 @@ impl World {
             self.announce_failures(id, known);
             moves.iter().filter(|step| step.app == id).for_each(|step| self.carry_out(*step));
         }
-        self.checker.see_owners(&self.hub.owners);
+        self.assign_owners();
+        self.checker.see_owners(&self.owners);
         !moves.is_empty()
     }
 
