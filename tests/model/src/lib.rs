@@ -6,8 +6,10 @@
 //! | [`rules`] | The model |
 //! | [`world`] | Clusters, flawed releases and a team around the model |
 //! | [`guarantees`] | Judges what happens in that world, without reading the model's state |
+//! | [`engine`] | Compares the engine of `hub/releases` with the model in that world |
 //! | [`month`], [`search`], [`script`] | Drive the world: generated months, every short history, and written cases |
 
+pub mod engine;
 pub mod guarantees;
 pub mod month;
 pub mod rules;

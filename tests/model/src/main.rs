@@ -6,23 +6,28 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::{env, fs};
 
+use tests_model::engine::scale::Fleet;
 use tests_model::month::{self, Options};
 use tests_model::switches::Rule;
 use tests_model::world::Answer;
 use tests_model::{script, search};
 use tests_months::{Month, shrink};
 
-const USAGE: &str = "usage: release-model months FIRST COUNT | saved FILE | search FLEET DEPTH | without | play FILE";
+const NO_ENGINE: &str = "--no-engine";
+const USAGE: &str = "usage: release-model [--no-engine] months FIRST COUNT | saved FILE | search FLEET DEPTH | without | play FILE | scale CLUSTERS APPLICATIONS";
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let has_passed = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+    let checks_engine = !arguments.iter().any(|argument| argument == NO_ENGINE);
+    let words: Vec<&str> = arguments.iter().map(String::as_str).filter(|word| *word != NO_ENGINE).collect();
+    let has_passed = match words[..] {
         ["months", first, count] => {
             let first: u64 = first.parse()?;
-            sweep((first..first + count.parse::<u64>()?).map(|seed| (seed, Month::generate(seed))))
+            sweep((first..first + count.parse::<u64>()?).map(|seed| (seed, Month::generate(seed))), checks_engine)
         }
-        ["saved", path] => sweep((1..).zip(month::read_saved(fs::read_to_string(path)?.leak())?)),
-        ["search", fleet, depth] => search_fleet(fleet.parse()?, depth.parse()?)?,
+        ["saved", path] => sweep((1..).zip(month::read_saved(fs::read_to_string(path)?.leak())?), checks_engine),
+        ["search", fleet, depth] => search_fleet(fleet.parse()?, depth.parse()?, checks_engine)?,
+        ["scale", clusters, applications] => scale(clusters.parse()?, applications.parse()?)?,
         ["without"] => without(),
         ["play", path] => play(&fs::read_to_string(path)?),
         _ => return Err(USAGE.into()),
@@ -31,14 +36,14 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
 }
 
 /// Counts the answers, and shrinks and prints the first month that breaks each check.
-fn sweep(months: impl Iterator<Item = (u64, Month)>) -> bool {
+fn sweep(months: impl Iterator<Item = (u64, Month)>, checks_engine: bool) -> bool {
     let mut breaches: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     let mut answers: BTreeMap<Answer, (usize, usize)> = BTreeMap::new();
     let mut count = 0;
     let mut with_failure = 0;
     let mut fixed_by_git = 0;
     for (seed, month) in months {
-        let options = Options::for_seed(seed);
+        let options = Options { checks_engine, ..Options::for_seed(seed) };
         let played = month::play(&month, options);
         count += 1;
         with_failure += usize::from(played.has_failure);
@@ -72,14 +77,22 @@ fn print_shrunk(seed: u64, month: Month, options: Options, what: &str) {
     println!("{}\n", played.trace.join("\n"));
 }
 
-fn search_fleet(fleet: usize, depth: u8) -> Result<bool, Box<dyn Error>> {
+fn search_fleet(fleet: usize, depth: u8, checks_engine: bool) -> Result<bool, Box<dyn Error>> {
     let shape = *search::fleets().get(fleet).ok_or("the fleets are 0 to 3")?;
-    let outcome = search::search(shape, depth, Options::default());
+    let outcome = search::search(shape, depth, Options { checks_engine, ..Options::default() });
     println!("fleet {fleet}, depth {depth}: {} states", outcome.states);
     if let Some((breach, path)) = &outcome.failure {
         println!("{breach:?}\n{}", search::replay(shape, path).join("\n"));
     }
     Ok(outcome.failure.is_none())
+}
+
+fn scale(clusters: u32, applications: u64) -> Result<bool, Box<dyn Error>> {
+    let mut fleet = Fleet::new(clusters, applications);
+    for step in ["installation", "first update", "second update"] {
+        println!("{step}: {:?}", fleet.release()?);
+    }
+    Ok(fleet.is_current())
 }
 
 fn without() -> bool {

@@ -9,6 +9,7 @@ use tests_months::git::{App, Env, Labels, Quality, Tree};
 use tests_months::setup::Setup;
 use tests_months::{Action, CLUSTERS, Edit, Month, first_tree};
 
+use crate::engine::Engine;
 use crate::guarantees::Breach;
 use crate::switches::Rule;
 use crate::terms::Cluster;
@@ -41,6 +42,7 @@ pub struct Played {
 pub struct Options {
     pub switched_off: Option<Rule>,
     pub is_traced: bool,
+    pub checks_engine: bool,
     /// After the month, commits arrive faster than the waves can take them.
     pub ends_busy: bool,
     /// This cluster goes offline after the month, just before one more release.
@@ -81,6 +83,7 @@ impl Player {
     #[must_use]
     pub fn start(shape: Shape, options: Options) -> Self {
         let mut world = World::new(CLUSTERS.map(String::from).to_vec(), options.switched_off);
+        world.engine = options.checks_engine.then(Engine::default);
         world.trace = options.is_traced.then(Vec::new);
         if shape.setup.has_windows {
             world.windows = Windows::Daily { later: declarations::US };

@@ -2,6 +2,7 @@
 
 mod git;
 
+use crate::engine::Engine;
 use crate::switches::Rule;
 use crate::terms::{Cluster, Hold, RENDERING};
 use crate::world::{Answer, Freeze, Verb, Windows, World};
@@ -58,6 +59,7 @@ pub fn play(case: &Case, switched_off: Option<Rule>) -> Played {
     }
     let mut script = Script { git: Git::new(names.len()), world: World::new(names, switched_off) };
     script.world.trace = Some(Vec::new());
+    script.world.engine = switched_off.is_none().then(Engine::default);
     let mut errors = Vec::new();
     for line in &case.lines {
         script.world.note(|_| (*line).into());

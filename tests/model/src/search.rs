@@ -82,7 +82,7 @@ pub fn search(shape: Shape, depth: u8, options: Options) -> Outcome {
 /// Plays one path of the search, and returns its trace.
 #[must_use]
 pub fn replay(shape: Shape, path: &[Action]) -> Vec<String> {
-    let mut player = Player::start(shape, Options { is_traced: true, ..Options::default() });
+    let mut player = Player::start(shape, Options { is_traced: true, checks_engine: true, ..Options::default() });
     player.play(Action::BackUp);
     path.iter().for_each(|action| act(&mut player, *action));
     player.finish();

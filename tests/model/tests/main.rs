@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use tests_model::engine::scale::Fleet;
+use tests_model::guarantees::Guarantee;
 use tests_model::month::{self, Options};
 use tests_model::switches::Rule;
 use tests_model::{script, search};
@@ -79,7 +81,8 @@ fn releases_of_the_store_end_as_on_real_pods() {
 #[test]
 fn generated_months_keep_the_guarantees() {
     for seed in 0..sample_or_whole(50, quick_or_full(500, 10_000)) {
-        assert_eq!(month::play(&Month::generate(seed), Options::for_seed(seed)).breach, None, "seed {seed}");
+        let options = Options { checks_engine: true, ..Options::for_seed(seed) };
+        assert_eq!(month::play(&Month::generate(seed), options).breach, None, "seed {seed}");
     }
 }
 
@@ -88,7 +91,12 @@ fn saved_months_keep_the_guarantees() -> serde_json::Result<()> {
     let months = month::read_saved(read("../sim/tests/saved-months.jsonl").leak())?;
     assert!(!months.is_empty());
     for (index, month) in months.iter().enumerate().step_by(sample_or_whole(6, 1)) {
-        assert_eq!(month::play(month, Options::default()).breach, None, "line {}", index + 1);
+        assert_eq!(
+            month::play(month, Options { checks_engine: true, ..Options::default() }).breach,
+            None,
+            "line {}",
+            index + 1
+        );
     }
     Ok(())
 }
@@ -99,6 +107,25 @@ fn short_histories_keep_the_guarantees() {
         let outcome = search::search(shape, sample_or_whole(1, quick_or_full(2, 4)), Options::default());
         assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
     }
+}
+
+#[test]
+fn the_comparison_notices_a_rule_that_only_the_engine_follows() {
+    for rule in [Rule::Soak, Rule::Reverts, Rule::OneFirst, Rule::Rollbacks] {
+        let options = Options { switched_off: Some(rule), checks_engine: true, ..Options::default() };
+        let mut breaches = (0..200).filter_map(|seed| month::play(&Month::generate(seed), options).breach);
+        assert_eq!(breaches.next().map(|breach| breach.guarantee), Some(Guarantee::Agreement), "{rule:?}");
+    }
+}
+
+#[test]
+fn the_engine_moves_each_cluster_of_a_large_fleet_once_for_each_commit() -> Result<(), Box<dyn std::error::Error>> {
+    let mut fleet = Fleet::new(300, 2);
+    for _ in 0..2 {
+        assert_eq!(fleet.release()?.moves, 600);
+        assert!(fleet.is_current());
+    }
+    Ok(())
 }
 
 /// `release-model without` finds these seeds.

@@ -14,7 +14,7 @@ const LAYERS: &[&[&str]] = &[
     &["tests-sweep"],
     &["proto-model", "proto-yaml"],
     &["proto-install", "proto-sops"],
-    &["hub-desired", "hub-http", "proto-dial", "proto-os", "proto-wire", "spoke-core"],
+    &["hub-desired", "hub-http", "hub-releases", "proto-dial", "proto-os", "proto-wire", "spoke-core"],
     &["hub-core", "hub-credentials", "hub-store"],
     &[
         "hub-git",
@@ -48,6 +48,7 @@ pub const PURE: &[&str] = &[
     "proto-sops",
     "proto-yaml",
     "hub-desired",
+    "hub-releases",
     "hub-core",
     "hub-views",
     "hub-import",

@@ -25,7 +25,16 @@ fn components_have_no_import_cycles() -> Result<()> {
         }
         Some(format!("{folder}: {}", imports.cycle()?))
     };
-    let folders = ["hub/desired", "hub/core", "hub/views", "hub/render", "hub/server", "spoke/core", "spoke/agent"];
+    let folders = [
+        "hub/desired",
+        "hub/releases",
+        "hub/core",
+        "hub/views",
+        "hub/render",
+        "hub/server",
+        "spoke/core",
+        "spoke/agent",
+    ];
     expect_none(&folders.into_iter().filter_map(cycle).collect::<Vec<_>>())
 }
 
@@ -37,6 +46,12 @@ fn imports_in_desired_run_one_way() -> Result<()> {
 #[test]
 fn imports_in_status_run_one_way() -> Result<()> {
     imports_run_one_way("hub/views", "status")
+}
+
+#[test]
+fn imports_in_the_release_engine_run_one_way() -> Result<()> {
+    imports_run_one_way("hub/releases", "rules")?;
+    imports_run_one_way("hub/releases", "facts")
 }
 
 fn imports_run_one_way(crate_folder: &str, module: &str) -> Result<()> {

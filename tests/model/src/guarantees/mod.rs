@@ -24,6 +24,8 @@ pub enum Guarantee {
     Stops,
     WayBack,
     Progress,
+    /// No guarantee of the rules: the engine does what the model does.
+    Agreement,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -78,6 +80,10 @@ impl Checker {
     #[must_use]
     pub fn has_run(&self, id: usize, cluster: Cluster, content: Content) -> bool {
         self.records[id][cluster].has_run.contains(&content)
+    }
+
+    pub fn hear_disagreement(&mut self, what: &'static str) {
+        self.note(Guarantee::Agreement, None, Err(what));
     }
 
     fn note(&mut self, guarantee: Guarantee, place: Option<(usize, Cluster)>, finding: Finding) {

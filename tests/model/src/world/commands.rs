@@ -130,6 +130,7 @@ impl World {
         self.note(|world| format!("  {} stage {stage}: {event:?}", world.name(id)));
         self.checker.hear(id, stage, event);
         self.hub.command(id, stage, command);
+        self.engine.iter_mut().for_each(|engine| engine.command(id, stage, command));
     }
 }
 

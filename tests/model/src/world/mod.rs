@@ -11,6 +11,7 @@ pub use team::{Answer, Answers};
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
+use crate::engine::Engine;
 use crate::guarantees::{Checker, Event, Pushed};
 use crate::rules::{Cause, Hub, Trial};
 use crate::switches::Rule;
@@ -24,6 +25,8 @@ const DAY_SECS: u32 = 240;
 pub struct World {
     pub hub: Hub,
     pub checker: Checker,
+    /// If set, it gets the same input as the model, and must give the same results.
+    pub engine: Option<Engine>,
     pub places: Vec<Place>,
     /// By application, and then by cluster.
     pub workloads: Vec<Vec<Workload>>,
@@ -82,7 +85,12 @@ impl World {
     /// `applications` keeps each application at one position, with `None` once Git no longer has it.
     pub fn push(&mut self, ancestors: Vec<usize>, labels: Vec<Vec<Label>>, applications: &[Option<Rc<Declaration>>]) {
         let commit = self.record(ancestors, labels, applications);
-        self.hub.push(commit, self.renderer);
+        self.deliver(commit);
+    }
+
+    fn deliver(&mut self, head: Rc<Commit>) {
+        self.engine.iter_mut().for_each(|engine| engine.push(&head, self.renderer));
+        self.hub.push(head, self.renderer);
         self.decide();
     }
 
@@ -116,8 +124,7 @@ impl World {
     pub fn change_rendering(&mut self) {
         self.renderer += 1;
         let head = self.repeat_head();
-        self.hub.push(head, self.renderer);
-        self.decide();
+        self.deliver(head);
     }
 
     pub fn back_up(&mut self) {
@@ -142,6 +149,9 @@ impl World {
         let reported: Vec<_> = lost.apps.iter().map(|app| (Rc::clone(&app.declaration), running(app.id))).collect();
         self.hub.sites = self.sites();
         self.hub.restore(head, self.renderer, &reported);
+        if let (Some(engine), Some(backup)) = (&mut self.engine, &backup.engine) {
+            engine.restore(backup, &self.hub, &reported);
+        }
         self.decide();
     }
 
@@ -157,6 +167,7 @@ impl World {
         self.workloads.iter_mut().for_each(|workloads| workloads[cluster] = Workload::default());
         self.owners[cluster] = [None; FIELDS];
         self.hub.replace(cluster);
+        self.engine.iter_mut().for_each(|engine| engine.replace(cluster));
         self.checker.replace(cluster);
         self.decide();
     }
@@ -173,6 +184,11 @@ impl World {
         self.checker.see(&self.hub.sites, &seen);
         let stops: Vec<usize> = self.hub.apps.iter().map(|app| app.stops.len()).collect();
         let moves = self.hub.decide();
+        if let Some(Err(difference)) = self.engine.as_mut().map(|engine| engine.decide(&self.hub, &seen, &moves)) {
+            self.note(|_| format!("    {difference}"));
+            self.checker.hear_disagreement(difference);
+            self.engine = None;
+        }
         for (id, known) in stops.into_iter().enumerate() {
             self.announce_failures(id, known);
             moves.iter().filter(|step| step.app == id).for_each(|step| self.carry_out(*step));
@@ -229,6 +245,7 @@ impl World {
         let before = self.trials();
         self.now_secs += STEP_SECS;
         self.hub.elapse(STEP_SECS);
+        self.engine.iter_mut().for_each(|engine| engine.elapse(STEP_SECS));
         self.checker.elapse(STEP_SECS);
         let has_aged = self.age_workloads();
         self.decide() || has_aged || before != self.trials()

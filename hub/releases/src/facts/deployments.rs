@@ -1,0 +1,184 @@
+//! One application in all clusters: what each is told to run, and how its trials have gone.
+
+use serde::{Deserialize, Serialize};
+
+use super::AppId;
+use super::clusters::Clusters;
+use super::column::Column;
+use super::content::ContentId;
+use super::release::Number;
+use super::stopwatch::Stopwatch;
+use crate::policy::Stage;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Version {
+    /// `None` for content that the cluster brought along, from another stage or from before a restore.
+    pub release: Option<Number>,
+    pub content: ContentId,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Verdict {
+    Starting,
+    Passing,
+    /// Also for an update that is still starting at its deadline.
+    Failing,
+    NoEvidence,
+    /// The update cut the site off, so its spoke undid it.
+    Undone,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Metrics {
+    Good,
+    Bad,
+}
+
+/// A property of a cluster's trial.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Flag {
+    /// It is a rollback.
+    Returned,
+    Passed,
+    /// An application that depends on this one was broken before the trial began.
+    FoundDamage,
+    /// The application has failed here, with this content or the one before, and has not worked since.
+    Broken,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Deployments {
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub stage: Column<Stage>,
+    /// A cluster with a version has a trial, which the next five columns describe.
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub runs: Column<Version>,
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub verdict: Column<Verdict>,
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub metrics: Column<Metrics>,
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub flags: Column<Flag>,
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub soak: Stopwatch,
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub blame: Stopwatch,
+    /// The versions that have worked. The number orders them for each cluster.
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub worked: Column<(u64, Version)>,
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub failed: Column<ContentId>,
+    /// The contents that were replaced while in doubt, and have not passed since.
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub doubted: Column<ContentId>,
+    /// The release that last failed or was replaced while in doubt, until a trial passes.
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub trouble: Column<Number>,
+    /// The applications that have not been seen to work beside the last update.
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub unseen_beside: Column<AppId>,
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub skipped_through: Column<Number>,
+    /// The clusters that are held after a restore.
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub unconfirmed: Column<()>,
+}
+
+impl Deployments {
+    pub(crate) fn with_verdict(&self, verdict: Verdict) -> &Clusters {
+        self.verdict.get(&verdict)
+    }
+
+    pub(crate) fn with_flag(&self, flag: Flag) -> &Clusters {
+        self.flags.get(&flag)
+    }
+
+    /// The clusters that run this release or a newer one.
+    pub(crate) fn at_least(&self, number: Number) -> Clusters {
+        self.runs.select(|version| version.release >= Some(number))
+    }
+
+    /// Each version that some of the clusters run, with those clusters.
+    pub(crate) fn versions_of(&self, clusters: &Clusters) -> impl Iterator<Item = (Version, Clusters)> {
+        self.runs.iter().map(move |(version, own)| (*version, own & clusters)).filter(|(_, own)| !own.is_empty())
+    }
+
+    /// Each cluster's last accepted version among those that have worked. A cluster without one has the empty content.
+    pub(crate) fn last_worked(
+        &self,
+        mut clusters: Clusters,
+        accepts: impl Fn(Version) -> bool,
+    ) -> Vec<(Version, Clusters)> {
+        let mut found = Vec::new();
+        for ((_, version), own) in self.worked.iter().rev().filter(|((_, version), _)| accepts(*version)) {
+            found.push((*version, own & &clusters));
+            clusters -= own;
+        }
+        found.push((Version::default(), clusters));
+        found.retain(|(_, clusters)| !clusters.is_empty());
+        found
+    }
+
+    pub(crate) fn end_trials(&mut self, clusters: &Clusters) {
+        self.runs.clear(clusters);
+        self.verdict.clear(clusters);
+        self.metrics.clear(clusters);
+        self.flags.clear(clusters);
+        self.soak.clear(clusters);
+        self.blame.clear(clusters);
+    }
+
+    pub(crate) fn start_trials(&mut self, version: Version, clusters: &Clusters) {
+        self.end_trials(clusters);
+        self.runs.add(version, clusters);
+        self.verdict.add(Verdict::Starting, clusters);
+    }
+
+    /// Makes the version the last one that has worked in the clusters.
+    pub(crate) fn record_work(&mut self, version: Version, clusters: &Clusters) {
+        let last = self.worked.iter().rfind(|((_, other), own)| *other == version || !own.is_disjoint(clusters));
+        let order = match last {
+            Some(((order, other), _)) if *other == version => *order,
+            _ => self.worked.iter().next_back().map_or(0, |((order, _), _)| order + 1),
+        };
+        self.worked.add((order, version), clusters);
+    }
+
+    /// Forgets what stands against the clusters' releases.
+    pub(crate) fn forgive(&mut self, clusters: &Clusters) {
+        self.failed.clear(clusters);
+        self.doubted.clear(clusters);
+        self.trouble.clear(clusters);
+        self.skipped_through.clear(clusters);
+        self.blame.clear(clusters);
+    }
+
+    /// The clusters start afresh with the content that they run.
+    pub(crate) fn forget_history(&mut self, clusters: &Clusters) {
+        self.forgive(clusters);
+        self.worked.clear(clusters);
+        self.unseen_beside.clear(clusters);
+        for (version, own) in Vec::from_iter(self.versions_of(clusters)) {
+            self.start_trials(Version { release: None, ..version }, &own);
+        }
+    }
+
+    /// See [`Column::toggle`].
+    pub(crate) fn toggle(&mut self, other: &Self) {
+        self.stage.toggle(&other.stage);
+        self.runs.toggle(&other.runs);
+        self.verdict.toggle(&other.verdict);
+        self.metrics.toggle(&other.metrics);
+        self.flags.toggle(&other.flags);
+        self.soak.toggle(&other.soak);
+        self.blame.toggle(&other.blame);
+        self.worked.toggle(&other.worked);
+        self.failed.toggle(&other.failed);
+        self.doubted.toggle(&other.doubted);
+        self.trouble.toggle(&other.trouble);
+        self.unseen_beside.toggle(&other.unseen_beside);
+        self.skipped_through.toggle(&other.skipped_through);
+        self.unconfirmed.toggle(&other.unconfirmed);
+    }
+}

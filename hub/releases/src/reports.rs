@@ -1,0 +1,32 @@
+//! Records what spokes and metric gates report.
+
+use crate::facts::{Application, Clusters, Flag, Hub, Metrics, Verdict};
+
+/// Records the verdict on what the clusters were last told to run.
+pub fn verdict(app: &mut Application, clusters: &Clusters, verdict: Verdict) {
+    let own = &mut app.deployments;
+    let clusters = clusters & own.runs.all();
+    own.verdict.assign(verdict, &clusters);
+    match verdict {
+        Verdict::Failing => own.flags.add(Flag::Broken, &clusters),
+        Verdict::Passing => own.flags.remove(&Flag::Broken, &clusters),
+        Verdict::Starting | Verdict::NoEvidence | Verdict::Undone => {}
+    }
+}
+
+/// Records the result of the clusters' metric queries. `None` means that they have no data.
+pub fn metrics(app: &mut Application, clusters: &Clusters, metrics: Option<Metrics>) {
+    let own = &mut app.deployments;
+    match metrics {
+        Some(metrics) => own.metrics.assign(metrics, &(clusters & own.runs.all())),
+        None => own.metrics.clear(clusters),
+    }
+}
+
+/// The clusters were reinstalled, and run nothing.
+pub fn replaced(hub: &mut Hub, clusters: &Clusters) {
+    for app in &mut hub.applications {
+        app.deployments.end_trials(clusters);
+        app.deployments.worked.clear(clusters);
+    }
+}

@@ -1,0 +1,111 @@
+//! The difference between two states of the hub, as rows for the log.
+//!
+//! Storing a row takes no decision, so a rule can change without a new format. The rows from the empty hub are a snapshot.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::facts::{
+    AppId, Application, Column, ContentRow, Deployments, Header, Hub, Marks, Number, ProofRow, Release, Shared, Site,
+};
+use crate::policy::{Grouping, Selector};
+
+/// A column in a row holds the clusters whose value has flipped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Row {
+    Sites(Column<Site>),
+    Selected(Column<Selector>),
+    Groups(Grouping, Option<Arc<[Shared]>>),
+    AwaitsResume(bool),
+    Application(AppId, ApplicationRow),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ApplicationRow {
+    Header(Arc<Header>),
+    Content(ContentRow),
+    Proof(ProofRow),
+    Release(Arc<Release>),
+    Marks(Number, Marks),
+    Deployments(Box<Deployments>),
+}
+
+/// The rows that turn `before` into `after`, which must be a later state of it.
+#[must_use]
+pub fn between(before: &Hub, after: &Hub) -> Vec<Row> {
+    let mut rows = Vec::new();
+    rows.extend(flipped(&before.sites, &after.sites).map(Row::Sites));
+    rows.extend(flipped(&before.labels.selected, &after.labels.selected).map(Row::Selected));
+    let dropped = before.labels.groups.keys().filter(|grouping| !after.labels.groups.contains_key(grouping));
+    for grouping in after.labels.groups.keys().chain(dropped) {
+        let groups = after.labels.groups.get(grouping);
+        if groups != before.labels.groups.get(grouping) {
+            rows.push(Row::Groups(grouping.clone(), groups.cloned()));
+        }
+    }
+    if before.awaits_resume != after.awaits_resume {
+        rows.push(Row::AwaitsResume(after.awaits_resume));
+    }
+    let unknown = Application::default();
+    for app in &after.applications {
+        let own = application_rows(before.applications.get(app.id).unwrap_or(&unknown), app);
+        rows.extend(own.into_iter().map(|row| Row::Application(app.id, row)));
+    }
+    rows
+}
+
+fn flipped<K: Ord + Clone>(before: &Column<K>, after: &Column<K>) -> Option<Column<K>> {
+    let mut difference = before.clone();
+    difference.toggle(after);
+    (!difference.is_empty()).then_some(difference)
+}
+
+fn application_rows(before: &Application, after: &Application) -> Vec<ApplicationRow> {
+    let mut rows = Vec::new();
+    if before.header != after.header {
+        rows.push(ApplicationRow::Header(Arc::clone(&after.header)));
+    }
+    rows.extend(after.contents.rows_since(&before.contents).map(ApplicationRow::Content));
+    rows.extend(after.proof.row_since(&before.proof).map(ApplicationRow::Proof));
+    for release in &after.releases {
+        match before.releases.get(release.number) {
+            None => rows.push(ApplicationRow::Release(Arc::clone(release))),
+            Some(old) if old != release => rows.push(ApplicationRow::Marks(release.number, release.marks.clone())),
+            Some(_) => {}
+        }
+    }
+    if before.deployments != after.deployments {
+        let mut difference = before.deployments.clone();
+        difference.toggle(&after.deployments);
+        rows.push(ApplicationRow::Deployments(Box::new(difference)));
+    }
+    rows
+}
+
+/// Applies one row to the state that it was computed from, in the order of [`between`].
+pub fn store(hub: &mut Hub, row: &Row) {
+    match row {
+        Row::Sites(difference) => hub.sites.toggle(difference),
+        Row::Selected(difference) => Arc::make_mut(&mut hub.labels.selected).toggle(difference),
+        Row::Groups(grouping, Some(groups)) => _ = hub.labels.groups.insert(grouping.clone(), Arc::clone(groups)),
+        Row::Groups(grouping, None) => _ = hub.labels.groups.remove(grouping),
+        Row::AwaitsResume(awaits_resume) => hub.awaits_resume = *awaits_resume,
+        Row::Application(id, row) => {
+            let missing = hub.applications.len()..=*id;
+            hub.applications.extend(missing.map(|id| Application { id, ..Application::default() }));
+            store_in(&mut hub.applications[*id], row);
+        }
+    }
+}
+
+fn store_in(app: &mut Application, row: &ApplicationRow) {
+    match row {
+        ApplicationRow::Header(header) => app.header = Arc::clone(header),
+        ApplicationRow::Content(content) => app.contents.store(content),
+        ApplicationRow::Proof(difference) => app.proof.store(difference),
+        ApplicationRow::Release(release) => app.releases.push(Arc::clone(release)),
+        ApplicationRow::Marks(number, marks) => app.release_mut(*number).marks = marks.clone(),
+        ApplicationRow::Deployments(difference) => app.deployments.toggle(difference),
+    }
+}

@@ -1,0 +1,32 @@
+//! Rule 8: a dependency must work, and have its change of the same commit. `until: current` adds its earlier changes.
+
+use super::turn::Turn;
+use crate::facts::{Application, Branch, Clusters, Site, Union, Verdict};
+use crate::policy::Dependency;
+
+/// Those of the clusters that wait for a dependency.
+pub(crate) fn waiting(turn: Turn<'_>, among: &Clusters) -> Clusters {
+    turn.release.declaration.dependencies.iter().map(|dependency| waiting_for(turn, dependency, among)).union()
+}
+
+fn waiting_for(turn: Turn<'_>, dependency: &Dependency, among: &Clusters) -> Clusters {
+    let hub = turn.scene.hub;
+    let Some(other) = hub.named(&dependency.name) else { return Clusters::new() };
+    let subject = among & hub.labels.select(&dependency.selector);
+    let sites = hub.labels.groups(dependency.sites.as_ref()).filter(|site| !site.is_disjoint(&subject));
+    let places = (sites.clone().union() & turn.scene.sites(Site::Managed)) | &subject;
+    let behind = &places - ready(turn, dependency, other, &places);
+    let managed_behind = &behind & turn.scene.sites(Site::Managed);
+    (sites.filter(|site| !site.is_disjoint(&managed_behind)).union() | behind) & &subject
+}
+
+fn ready(turn: Turn<'_>, dependency: &Dependency, other: &Application, among: &Clusters) -> Clusters {
+    let working = among & other.deployments.with_verdict(Verdict::Passing);
+    let mut on_branch = other.live().iter().filter(|release| release.marks.branch != Branch::Removed);
+    match on_branch.rfind(|release| release.commit <= turn.release.commit) {
+        Some(due) if dependency.until_current || due.commit == turn.release.commit => {
+            other.releases[due.number..].iter().map(|release| other.running(release.marks.content, &working)).union()
+        }
+        _ => working,
+    }
+}

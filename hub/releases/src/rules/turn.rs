@@ -1,0 +1,191 @@
+//! One release at one of its waves, which is what most rules are about.
+
+use std::cell::OnceCell;
+
+use super::suspects::Suspicion;
+use crate::facts::{
+    Application, Clusters, ContentId, Deployments, Hub, Number, Progress, Release, Secs, Site, StageMark, Version,
+    WaveMark,
+};
+use crate::policy::{Stage, Wave};
+
+/// One application at one moment.
+pub(crate) struct Scene<'a> {
+    pub(crate) hub: &'a Hub,
+    pub(crate) app: &'a Application,
+    pub(crate) now: Secs,
+    suspicion: OnceCell<Suspicion>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Turn<'a> {
+    pub(crate) scene: &'a Scene<'a>,
+    pub(crate) release: &'a Release,
+    pub(crate) index: usize,
+}
+
+impl<'a> Scene<'a> {
+    pub(crate) fn new(hub: &'a Hub, app: &'a Application, now: Secs) -> Self {
+        Self { hub, app, now, suspicion: OnceCell::new() }
+    }
+
+    pub(crate) fn suspicion(&self) -> &Suspicion {
+        self.suspicion.get_or_init(|| Suspicion::of(self.hub, self.app))
+    }
+
+    pub(crate) fn in_doubt(&self) -> &Clusters {
+        &self.suspicion().in_doubt
+    }
+
+    pub(crate) fn sites(&self, site: Site) -> &'a Clusters {
+        self.hub.sites.get(&site)
+    }
+
+    pub(crate) fn in_stage(&self, stage: Stage) -> Clusters {
+        self.app.deployments.stage.get(&stage) & self.sites(Site::Managed)
+    }
+
+    pub(crate) fn turn(&'a self, number: Number, index: usize) -> Turn<'a> {
+        Turn { scene: self, release: &self.app.releases[number], index }
+    }
+
+    pub(crate) fn turns(&'a self, release: &'a Release) -> impl DoubleEndedIterator<Item = Turn<'a>> {
+        (0..release.marks.waves.len()).map(move |index| Turn { scene: self, release, index })
+    }
+
+    /// Divides clusters between the waves of a release. Each belongs to the first wave that selects it, and that has chosen
+    /// it if the wave has a sample.
+    pub(crate) fn divide(&'a self, release: &'a Release, mut rest: Clusters) -> Vec<(Turn<'a>, Clusters)> {
+        rest &= self.sites(Site::Managed);
+        let mut parts = Vec::new();
+        for turn in self.turns(release) {
+            let claimed = turn.claims(&rest);
+            if !claimed.is_empty() {
+                rest -= &claimed;
+                parts.push((turn, claimed));
+            }
+        }
+        parts
+    }
+
+    /// Divides clusters between the waves whose settings judge their trials. The newest release speaks for content that a
+    /// cluster brought along.
+    pub(crate) fn judges(&'a self, among: &Clusters) -> Vec<(Turn<'a>, Version, Clusters)> {
+        let mut parts = Vec::new();
+        for (version, clusters) in self.app.deployments.versions_of(among) {
+            let own = version.release.map(|number| &self.app.releases[number]);
+            let Some(release) = own.or(self.app.releases.last()) else { continue };
+            parts.extend(self.divide(release, clusters).into_iter().map(|(turn, own)| (turn, version, own)));
+        }
+        parts
+    }
+}
+
+impl<'a> Turn<'a> {
+    pub(crate) fn app(self) -> &'a Application {
+        self.scene.app
+    }
+
+    pub(crate) fn deployments(self) -> &'a Deployments {
+        &self.scene.app.deployments
+    }
+
+    pub(crate) fn wave(self) -> &'a Wave {
+        &self.release.declaration.waves[self.index]
+    }
+
+    pub(crate) fn mark(self) -> &'a WaveMark {
+        &self.release.marks.waves[self.index]
+    }
+
+    pub(crate) fn stage(self) -> StageMark {
+        self.release.marks.stages[self.wave().stage]
+    }
+
+    pub(crate) fn content(self) -> ContentId {
+        self.release.marks.content
+    }
+
+    pub(crate) fn version(self) -> Version {
+        Version { release: Some(self.release.number), content: self.content() }
+    }
+
+    pub(crate) fn has_begun(self) -> bool {
+        self.mark().progress != Progress::Waiting
+    }
+
+    pub(crate) fn has_passed(self) -> bool {
+        self.mark().progress == Progress::Passed
+    }
+
+    /// Those of the clusters that have the release's content, whichever release brought it.
+    pub(crate) fn arrived_in(self, among: &Clusters) -> Clusters {
+        self.app().running(self.content(), among)
+    }
+
+    /// The clusters that were given this very release.
+    pub(crate) fn updated(self) -> Clusters {
+        self.deployments().runs.select(|version| version.release == Some(self.release.number))
+    }
+
+    pub(crate) fn failed_in(self, among: &Clusters) -> Clusters {
+        self.app().failed_with(self.content(), among)
+    }
+
+    pub(crate) fn skipped(self) -> Clusters {
+        self.deployments().skipped_through.select(|number| *number >= self.release.number)
+    }
+
+    /// The clusters that the wave's selector matches, without the skipped ones.
+    pub(crate) fn selected(self) -> Clusters {
+        self.selects(self.scene.sites(Site::Managed)) - self.skipped()
+    }
+
+    /// Those of them that no earlier wave has.
+    pub(crate) fn candidates(self) -> Clusters {
+        (0..self.index).fold(self.selected(), |rest, index| &rest - Self { index, ..self }.claims(&rest))
+    }
+
+    pub(crate) fn members(self) -> Clusters {
+        self.sampled(self.candidates())
+    }
+
+    /// How many of the wave's clusters may fail.
+    pub(crate) fn budget(self) -> u64 {
+        match self.wave().budget_percent {
+            0 => 0,
+            percent => self.members().len() * percent / 100,
+        }
+    }
+
+    /// The waves that the release goes through before this one, nearest first. A hotfix starts in its own stage.
+    pub(crate) fn earlier(self) -> impl Iterator<Item = Self> {
+        std::iter::successors(self.previous(), |turn| turn.previous())
+    }
+
+    /// The same wave in older releases, newest first.
+    pub(crate) fn older(self) -> impl Iterator<Item = Self> {
+        let releases = self.app().live().iter().rev().filter(move |release| release.number < self.release.number);
+        releases.filter_map(move |release| {
+            let index = release.declaration.position_of(self.wave())?;
+            Some(Self { release, index, ..self })
+        })
+    }
+
+    fn previous(self) -> Option<Self> {
+        let previous = Self { index: self.index.checked_sub(1)?, ..self };
+        (previous.wave().stage == self.wave().stage || !self.stage().is_hotfix).then_some(previous)
+    }
+
+    fn selects(self, among: &Clusters) -> Clusters {
+        among & self.scene.hub.labels.select(&self.wave().selector) & self.deployments().stage.get(&self.wave().stage)
+    }
+
+    fn sampled(self, clusters: Clusters) -> Clusters {
+        if self.wave().sample.is_some() { clusters & &*self.mark().canaries.0 } else { clusters }
+    }
+
+    fn claims(self, among: &Clusters) -> Clusters {
+        self.sampled(self.selects(among))
+    }
+}

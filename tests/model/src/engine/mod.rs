@@ -1,0 +1,180 @@
+//! Runs the engine of `hub/releases` beside the model, on the same input, and compares the two after every step.
+//!
+//! The engine plans only when a leader would: after new input, after a plan that changed something, and at the time that
+//! the last plan asked for. Its changes reach a replica as encoded rows, which must end in the same state.
+
+pub mod scale;
+mod terms;
+
+use std::rc::Rc;
+
+use hub_releases::facts::{Clusters, Flag, Site};
+use hub_releases::rules::{commits, owners, restore};
+use hub_releases::{commands, reports, rows};
+
+use crate::guarantees::Seen;
+use crate::rules::{App, Hub};
+use crate::terms::{Cluster, Command, Commit, Content, Declaration, Move, RENDERING, Stage, Value};
+use terms::{Git, clusters};
+
+/// Names the first difference from the model.
+pub type Agreement = Result<(), &'static str>;
+
+#[derive(Clone, Debug, Default)]
+pub struct Engine {
+    leader: hub_releases::Hub,
+    replica: hub_releases::Hub,
+    git: Git,
+    now_secs: u64,
+    wake_at: Option<u64>,
+    has_refused: bool,
+}
+
+fn require(is_same: bool, otherwise: &'static str) -> Agreement {
+    if is_same { Ok(()) } else { Err(otherwise) }
+}
+
+impl Engine {
+    pub fn push(&mut self, head: &Rc<Commit>, renderer: Value) {
+        self.git.push(head, renderer);
+        commits::push(&mut self.leader, &self.git);
+    }
+
+    /// `model` has been restored already, with the same arguments.
+    pub fn restore(&mut self, backup: &Self, model: &Hub, reported: &[(Rc<Declaration>, Vec<Option<Content>>)]) {
+        self.leader = backup.leader.clone();
+        self.replica = backup.replica.clone();
+        self.see_sites(model);
+        self.git.push(&model.head, model.renderer);
+        let found = reported.iter().map(|(declaration, contents)| {
+            let running = (0..).zip(contents).filter_map(|(cluster, content)| Some((cluster, (*content)?)));
+            restore::Found {
+                declaration: terms::declaration(declaration),
+                clusters: running.clone().map(|(cluster, _)| cluster).collect(),
+                cells: terms::cells(running),
+            }
+        });
+        restore::restore(&mut self.leader, &Vec::from_iter(found), &self.git);
+    }
+
+    pub fn replace(&mut self, cluster: Cluster) {
+        reports::replaced(&mut self.leader, &clusters([cluster]));
+    }
+
+    pub fn command(&mut self, id: usize, stage: Stage, command: Command) {
+        self.has_refused |= commands::run(&mut self.leader.applications[id], stage, &terms::command(command)).is_err();
+    }
+
+    pub fn elapse(&mut self, secs: u32) {
+        self.now_secs += u64::from(secs);
+    }
+
+    /// `model` has had the same reports, and has decided on `moves`.
+    pub fn decide(&mut self, model: &Hub, seen: &[Vec<Seen>], moves: &[Move]) -> Agreement {
+        require(!self.has_refused, "the engine refuses a command")?;
+        require(self.leader.applications.len() == model.apps.len(), "the engine has other applications")?;
+        self.see_sites(model);
+        self.see_reports(seen);
+        let is_due = self.replicate()? || self.wake_at.is_some_and(|at| at <= self.now_secs);
+        let mut planned = Vec::new();
+        if is_due {
+            let plan = hub_releases::plan(&mut self.leader, self.now_secs);
+            self.wake_at = if self.replicate()? { Some(self.now_secs) } else { plan.wake_at };
+            for step in plan.moves {
+                let each = step.clusters.iter().map(|cluster| cluster as usize);
+                planned.extend(each.map(|cluster| (step.app, cluster, step.version.release, step.wave)));
+            }
+        }
+        let mut expected =
+            Vec::from_iter(moves.iter().map(|step| (step.app, step.cluster, step.version.release, step.wave)));
+        planned.sort_unstable();
+        expected.sort_unstable();
+        require(planned == expected, "the engine moves other clusters")?;
+        model.apps.iter().try_for_each(|app| self.compare_facts(app))?;
+        model.apps.iter().take_while(|_| is_due).try_for_each(|app| self.compare_answers(model, app))
+    }
+
+    fn see_sites(&mut self, model: &Hub) {
+        let all = model.sites.iter().enumerate();
+        let having = |has: fn(&crate::terms::Site) -> bool| {
+            clusters(all.clone().filter(|(_, site)| has(site)).map(|(cluster, _)| cluster))
+        };
+        self.leader.sites.set(Site::Managed, having(|site| site.is_managed));
+        self.leader.sites.set(Site::Online, having(|site| site.is_online));
+        self.leader.sites.set(Site::Suspended, having(|site| site.is_suspended));
+        self.leader.sites.set(Site::Frozen, having(|site| site.is_frozen));
+        self.leader.sites.set(Site::OutsideWindow, having(|site| !site.is_window_open));
+        self.leader.awaits_resume = model.awaits_resume;
+    }
+
+    fn see_reports(&mut self, seen: &[Vec<Seen>]) {
+        for (app, seen) in self.leader.applications.iter_mut().zip(seen) {
+            for cluster in self.leader.sites.get(&Site::Online) {
+                let Seen { verdict, metrics, .. } = seen[cluster as usize];
+                let sender = Clusters::from([cluster]);
+                if !app.deployments.verdict.get(&terms::verdict(verdict)).contains(cluster) {
+                    reports::verdict(app, &sender, terms::verdict(verdict));
+                }
+                if terms::metrics(metrics)
+                    .is_none_or(|metrics| !app.deployments.metrics.get(&metrics).contains(cluster))
+                {
+                    reports::metrics(app, &sender, terms::metrics(metrics));
+                }
+            }
+        }
+    }
+
+    /// Returns whether the leader had anything to log.
+    fn replicate(&mut self) -> Result<bool, &'static str> {
+        let changes = rows::between(&self.replica, &self.leader);
+        if !changes.is_empty() {
+            let mut entry = Vec::new();
+            ciborium::into_writer(&changes, &mut entry).map_err(|_| "a row cannot be encoded")?;
+            let logged: Vec<rows::Row> = ciborium::from_reader(&*entry).map_err(|_| "a row cannot be decoded")?;
+            logged.iter().for_each(|row| rows::store(&mut self.replica, row));
+        }
+        require(self.replica == self.leader, "a replica differs from its leader")?;
+        if !changes.is_empty() {
+            // The next comparison skips what the two share.
+            self.replica = self.leader.clone();
+        }
+        Ok(!changes.is_empty())
+    }
+
+    fn compare_facts(&self, expected: &App) -> Agreement {
+        let app = &self.leader.applications[expected.id];
+        require(app.releases.len() == expected.releases.len(), "the engine has other releases")?;
+        for (release, expected) in app.releases.iter().zip(&expected.releases) {
+            let mut waves = release.marks.waves.iter().zip(&expected.waves);
+            let is_same = waves.all(|(mark, expected)| {
+                mark.progress as u8 == expected.progress as u8
+                    && mark.canaries.0.iter().map(|cluster| cluster as usize).eq(expected.canaries.iter().copied())
+            });
+            require(is_same, "the engine's waves are elsewhere")?;
+            let mut stages = release.marks.stages.iter().zip(&expected.stages);
+            let is_same = stages.all(|(mark, expected)| mark.standing as u8 == expected.standing as u8);
+            require(is_same, "the engine withdraws other releases")?;
+        }
+        for (cluster, expected) in (0..).zip(&expected.deployments) {
+            let version = app.deployments.runs.iter().find(|(_, clusters)| clusters.contains(cluster));
+            let has_passed = app.deployments.flags.get(&Flag::Passed).contains(cluster);
+            let trial = version.map(|(version, _)| (version.release, has_passed));
+            require(trial == expected.trial.map(|trial| (trial.version.release, trial.has_passed)), "a trial differs")?;
+        }
+        Ok(())
+    }
+
+    fn compare_answers(&self, model: &Hub, expected: &App) -> Agreement {
+        let app = &self.leader.applications[expected.id];
+        let all = hub_releases::explain(&self.leader, app, self.now_secs, clusters(0..model.sites.len()));
+        for cluster in 0..model.sites.len() {
+            let waiting = all.iter().find(|waiting| waiting.clusters.contains(cluster as u32));
+            let hold = waiting.map(|waiting| (terms::hold(waiting.hold), waiting.wave));
+            require(hold == model.explain(expected.id, cluster), "the engine gives another hold")?;
+        }
+        let mut objects = 0..RENDERING;
+        let is_same = objects
+            .all(|field| owners::may_delete(&self.leader, app, field as u64) == model.may_delete(expected, field));
+        require(is_same, "the engine deletes other objects")
+    }
+}

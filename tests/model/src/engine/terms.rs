@@ -1,0 +1,190 @@
+//! Translates between the model's terms and the engine's.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use hub_releases::commands::Command;
+use hub_releases::facts::{Cells, Clusters, Metrics, Verdict};
+use hub_releases::policy::{Declaration, Dependency, Grouping, Sample, Selector, Wave};
+use hub_releases::rules::commits::Head;
+use hub_releases::rules::holds::Hold;
+
+use crate::terms::{self, Cluster, Commit, Content, Label, Value, matches};
+
+pub(super) fn clusters(all: impl IntoIterator<Item = Cluster>) -> Clusters {
+    all.into_iter().map(|cluster| cluster as u32).collect()
+}
+
+/// Each label is one character.
+fn text(labels: &[Label]) -> String {
+    labels.iter().copied().map(char::from).collect()
+}
+
+fn labels(text: &str) -> Vec<Label> {
+    text.chars().map(|label| label as Label).collect()
+}
+
+fn grouping(labels: &[Label]) -> Option<Grouping> {
+    (!labels.is_empty()).then(|| Grouping(text(labels)))
+}
+
+pub(super) fn cells(contents: impl IntoIterator<Item = (u32, Content)>) -> Cells {
+    let mut cells = Cells::new();
+    for (cluster, content) in contents {
+        for (field, value) in (0..).zip(content).filter(|(_, value)| *value != 0) {
+            cells.entry((field, value.into())).or_default().insert(cluster);
+        }
+    }
+    cells
+}
+
+pub(super) fn declaration(declaration: &terms::Declaration) -> Arc<Declaration> {
+    let dependencies = declaration.dependencies.iter().map(|dependency| Dependency {
+        name: dependency.name.clone(),
+        selector: Selector(text(&dependency.selector)),
+        until_current: dependency.until_current,
+        sites: grouping(&dependency.sites),
+    });
+    Arc::new(Declaration {
+        name: declaration.name.clone(),
+        replaces: declaration.replaces.clone(),
+        objects: declaration.settings.iter().map(|setting| setting.field as u64).collect(),
+        waves: declaration.waves.iter().map(wave).collect(),
+        dependencies: dependencies.collect(),
+        watches_all: declaration.watches_all,
+    })
+}
+
+fn wave(wave: &terms::Wave) -> Wave {
+    Wave {
+        name: wave.name.into(),
+        stage: wave.stage,
+        selector: Selector(text(&wave.selector)),
+        sample: wave.take.map(|take| Sample { take: take as u64, cover: grouping(&wave.cover) }),
+        approvals: wave.approvals,
+        soak_secs: wave.soak_secs.map(u64::from),
+        grace_secs: wave.grace_secs.into(),
+        max_concurrent: wave.max_concurrent.map(|limit| limit as u64),
+        budget_percent: wave.budget_percent as u64,
+        has_metric_gate: wave.has_metric_gate,
+        has_windows: wave.has_windows,
+        rolls_back: wave.rolls_back,
+        reverts_at_site: wave.reverts_at_site,
+    }
+}
+
+pub(super) fn command(command: terms::Command) -> Command {
+    match command {
+        terms::Command::Approve { release, wave } => Command::Approve { release, wave },
+        terms::Command::Unpin(release) => Command::Unpin(release),
+        terms::Command::Pause => Command::Pause,
+        terms::Command::Resume => Command::Resume,
+        terms::Command::Retry(release) => Command::Retry(release),
+        terms::Command::Skip(cluster, release) => Command::Skip(clusters([cluster]), release),
+        terms::Command::Supersede => Command::Supersede,
+        terms::Command::Hotfix(release) => Command::Hotfix(release),
+        terms::Command::Expedite { release, passes_freezes } => Command::Expedite { release, passes_freezes },
+        terms::Command::Abort { base, last } => Command::Abort { base, last },
+        terms::Command::RollBack { base, last } => Command::RollBack { base, last },
+    }
+}
+
+pub(super) fn verdict(verdict: terms::Verdict) -> Verdict {
+    match verdict {
+        terms::Verdict::Starting => Verdict::Starting,
+        terms::Verdict::Passing => Verdict::Passing,
+        terms::Verdict::Failing => Verdict::Failing,
+        terms::Verdict::NoEvidence => Verdict::NoEvidence,
+        terms::Verdict::Undone => Verdict::Undone,
+    }
+}
+
+pub(super) fn metrics(metrics: terms::Metrics) -> Option<Metrics> {
+    match metrics {
+        terms::Metrics::NoData => None,
+        terms::Metrics::Good => Some(Metrics::Good),
+        terms::Metrics::Bad => Some(Metrics::Bad),
+    }
+}
+
+pub(super) fn hold(hold: Hold) -> terms::Hold {
+    match hold {
+        Hold::Defect => terms::Hold::Defect,
+        Hold::Recovery => terms::Hold::Recovery,
+        Hold::Observing => terms::Hold::Observing,
+        Hold::Offline => terms::Hold::Offline,
+        Hold::Suspended => terms::Hold::Suspended,
+        Hold::Frozen => terms::Hold::Frozen,
+        Hold::Withdrawn => terms::Hold::Withdrawn,
+        Hold::Failed => terms::Hold::Failed,
+        Hold::Stopped => terms::Hold::Stopped,
+        Hold::Approval => terms::Hold::Approval,
+        Hold::EmptyStage => terms::Hold::EmptyStage,
+        Hold::Skipped => terms::Hold::Skipped,
+        Hold::Paused => terms::Hold::Paused,
+        Hold::Dependency => terms::Hold::Dependency,
+        Hold::Window => terms::Hold::Window,
+        Hold::Slot => terms::Hold::Slot,
+        Hold::Wave(cluster) => terms::Hold::Wave(cluster.map(|cluster| cluster as usize)),
+        Hold::Doubt(cluster) => terms::Hold::Doubt(cluster as usize),
+        Hold::Untried(cluster) => terms::Hold::Untried(cluster as usize),
+    }
+}
+
+/// Every commit so far, of which the last is the head.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Git {
+    commits: BTreeMap<u64, Rc<Commit>>,
+    head: Rc<Commit>,
+    declarations: Vec<Arc<Declaration>>,
+    renderer: Value,
+}
+
+impl Git {
+    pub(super) fn push(&mut self, head: &Rc<Commit>, renderer: Value) {
+        self.commits.insert(head.number as u64, Rc::clone(head));
+        self.head = Rc::clone(head);
+        self.declarations = head.applications.iter().map(|application| declaration(application)).collect();
+        self.renderer = renderer;
+    }
+
+    fn matching(&self, selector: &[Label]) -> Clusters {
+        let declared = self.head.labels.iter().enumerate().filter(|(_, labels)| !labels.is_empty());
+        clusters(declared.filter(|(_, labels)| matches(selector, labels)).map(|(cluster, _)| cluster))
+    }
+}
+
+impl Head for Git {
+    fn commit(&self) -> u64 {
+        self.head.number as u64
+    }
+
+    fn declarations(&self) -> &[Arc<Declaration>] {
+        &self.declarations
+    }
+
+    fn includes(&self, commit: u64) -> bool {
+        commit == self.commit() || self.head.ancestors.contains(&(commit as usize))
+    }
+
+    fn select(&self, selector: &Selector) -> Clusters {
+        self.matching(&labels(&selector.0))
+    }
+
+    fn group(&self, grouping: &Grouping) -> Vec<Clusters> {
+        labels(&grouping.0).into_iter().map(|label| self.matching(&[label])).collect()
+    }
+
+    fn changed_since(&self, _: &str, _: u64) -> Clusters {
+        clusters(0..self.head.labels.len())
+    }
+
+    fn render(&self, name: &str, commit: u64, clusters: &Clusters) -> Cells {
+        let Some(declaration) = self.commits[&commit].applications.iter().find(|one| one.name == name) else {
+            return Cells::new();
+        };
+        let render = |cluster: u32| (cluster, declaration.render(&self.head.labels[cluster as usize], self.renderer));
+        cells(clusters.iter().map(render))
+    }
+}
