@@ -80,7 +80,9 @@ fn releases_of_the_store_end_as_on_real_pods() {
 
 #[test]
 fn generated_months_keep_the_guarantees() {
-    for seed in 0..sample_or_whole(50, quick_or_full(500, 10_000)) {
+    // These have broken a guarantee under earlier wordings of the rules.
+    let saved = [2_033_887, 2_079_723, 5_023_397, 5_029_272, 5_064_175, 5_064_913];
+    for seed in (0..sample_or_whole(20, quick_or_full(200, 10_000))).chain(saved) {
         let options = Options { checks_engine: true, ..Options::for_seed(seed) };
         assert_eq!(month::play(&Month::generate(seed), options).breach, None, "seed {seed}");
     }

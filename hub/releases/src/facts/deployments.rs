@@ -51,7 +51,7 @@ pub enum Flag {
 pub struct Deployments {
     #[serde(skip_serializing_if = "Column::is_empty")]
     pub stage: Column<Stage>,
-    /// A cluster with a version has a trial, which the next five columns describe.
+    /// A cluster with a version has a trial, which the next six columns describe.
     #[serde(skip_serializing_if = "Column::is_empty")]
     pub runs: Column<Version>,
     #[serde(skip_serializing_if = "Column::is_empty")]
@@ -62,6 +62,9 @@ pub struct Deployments {
     pub flags: Column<Flag>,
     #[serde(skip_serializing_if = "Column::is_empty")]
     pub soak: Stopwatch,
+    /// The part of the soak with good metrics.
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub measured: Stopwatch,
     #[serde(skip_serializing_if = "Column::is_empty")]
     pub blame: Stopwatch,
     /// The versions that have worked. The number orders them for each cluster.
@@ -126,6 +129,7 @@ impl Deployments {
         self.metrics.clear(clusters);
         self.flags.clear(clusters);
         self.soak.clear(clusters);
+        self.measured.clear(clusters);
         self.blame.clear(clusters);
     }
 
@@ -172,6 +176,7 @@ impl Deployments {
         self.metrics.toggle(&other.metrics);
         self.flags.toggle(&other.flags);
         self.soak.toggle(&other.soak);
+        self.measured.toggle(&other.measured);
         self.blame.toggle(&other.blame);
         self.worked.toggle(&other.worked);
         self.failed.toggle(&other.failed);

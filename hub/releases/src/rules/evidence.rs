@@ -3,7 +3,7 @@
 //! A cluster with such a change gets the longest soak and the metric gates of the earlier waves.
 
 use super::turn::Turn;
-use crate::facts::{Application, Cluster, Clusters, Metrics, Union, Verdict};
+use crate::facts::{Application, Cluster, Clusters, Metrics, Stopwatch, Union, Verdict};
 
 /// Those of the clusters that have run the release for the soak. An empty cluster needs no trial to stay empty.
 pub(crate) fn done(turn: Turn<'_>, among: &Clusters) -> Clusters {
@@ -33,8 +33,14 @@ pub(crate) fn soaked(turn: Turn<'_>, among: Clusters) -> Clusters {
     if turn.stage().is_expedited {
         return among;
     }
+    let own = turn.deployments();
+    let gated = gated(turn, among.clone());
+    let ungated = among - &gated;
+    soaked_by(turn, &own.measured, gated) | soaked_by(turn, &own.soak, ungated)
+}
+
+fn soaked_by(turn: Turn<'_>, watch: &Stopwatch, among: Clusters) -> Clusters {
     let policy = &turn.release.declaration;
-    let watch = &turn.deployments().soak;
     let soaked = watch.reached(policy.soak_secs(turn.index), turn.scene.now, among);
     let inherited_secs = turn.earlier().map(|earlier| policy.soak_secs(earlier.index)).max().unwrap_or(0);
     let young = &soaked - watch.reached(inherited_secs, turn.scene.now, soaked.clone());
@@ -45,17 +51,18 @@ pub(crate) fn soaked(turn: Turn<'_>, among: Clusters) -> Clusters {
 pub(crate) struct Novelty {
     /// The clusters that would newly get it.
     pub(crate) wanted_by: Clusters,
-    /// A cluster of the stage that already runs it.
+    /// A cluster of this wave, or of an earlier one of the stage, that already runs it.
     pub(crate) pioneer: Option<Cluster>,
 }
 
 /// The untried changes that the release has for these clusters. The first wave tries everything at once.
 pub(crate) fn novelties(turn: Turn<'_>, among: &Clusters) -> Vec<Novelty> {
-    if turn.earlier().next().is_none() || turn.stage().is_expedited {
+    if turn.earlier().next().is_none() || turn.stage().is_expedited || turn.app().proof.shared().next().is_none() {
         return Vec::new();
     }
     let app = turn.app();
-    let peers = app.deployments.stage.get(&turn.wave().stage) - turn.skipped();
+    let ahead = turn.earlier().take_while(|earlier| earlier.wave().stage == turn.wave().stage).chain([turn]);
+    let peers = ahead.map(Turn::members).union();
     let versions = Vec::from_iter(app.deployments.versions_of(&peers));
     let empty = among - app.deployments.runs.all();
     let novelties = app.proof.shared().filter_map(|(field, value)| {

@@ -162,7 +162,10 @@ pub(crate) fn start(
     if direction == Direction::Back {
         next.flags.add(Flag::Returned, clusters);
         next.flags.add(Flag::Passed, clusters);
-        unfamiliar -= scene.app.worked_with(version.content, clusters);
+        // Content that a cluster brought along is a way back, but no proof.
+        if version.release.is_some() {
+            unfamiliar -= scene.app.worked_with(version.content, clusters);
+        }
     }
     next.unseen_beside.clear(clusters);
     suspects::exposed(scene.hub, scene.app).for_each(|other| next.unseen_beside.add(other.id, &unfamiliar));

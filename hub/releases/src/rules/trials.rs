@@ -21,7 +21,9 @@ pub(crate) fn judge(scene: &Scene<'_>, next: &mut Application) {
         let passing = evidence::soaked(turn, &clean - own.with_flag(Flag::Passed));
         let convicted = own.blame.reached(turn.wave().grace_secs, scene.now, blamed.clone());
 
-        next.deployments.soak.clear(&(&clusters - (&working - scene.in_doubt())));
+        let interrupted = &clusters - (&working - scene.in_doubt());
+        next.deployments.soak.clear(&interrupted);
+        next.deployments.measured.clear(&interrupted);
         next.deployments.blame.clear(&(&clusters - blamed));
         for (id, _) in own.unseen_beside.iter() {
             let neighbour = &scene.hub.applications[*id].deployments;
@@ -130,15 +132,19 @@ pub(crate) fn run_clocks(scene: &Scene<'_>, next: &mut Application) -> Option<Se
     });
     let soaks = BTreeSet::from_iter(soaks);
     let longest_secs = soaks.last().copied().unwrap_or(0);
-    let working = own.with_verdict(Verdict::Passing) & online;
-    let unsoaked = &working - own.soak.reached(longest_secs, scene.now, working.clone());
-    let soaking = scene.judges(&unsoaked).into_iter().map(|(turn, _, clusters)| evidence::on_course(turn, &clusters));
-    next.deployments.soak.run(&soaking.union(), scene.now, longest_secs);
+    let working = (own.with_verdict(Verdict::Passing) & online) - scene.in_doubt();
+    let measured = &working & own.metrics.get(&Metrics::Good);
+    for (watch, counting) in [(&mut next.deployments.soak, working), (&mut next.deployments.measured, measured)] {
+        let young = &counting - watch.reached(longest_secs, scene.now, counting.clone());
+        watch.run(&scene.judges(&young).iter().map(|(.., clusters)| clusters).union(), scene.now, longest_secs);
+    }
 
     let blamed = scene.judges(&(&scene.suspicion().blamed & online));
     next.deployments.blame.run(&blamed.iter().map(|(.., clusters)| clusters).union(), scene.now, Secs::MAX);
 
     let own = &next.deployments;
     let convictions = blamed.iter().filter_map(|(turn, ..)| own.blame.next_at(turn.wave().grace_secs, scene.now));
-    soaks.into_iter().filter_map(|secs| own.soak.next_at(secs, scene.now)).chain(convictions).min()
+    let ends =
+        soaks.into_iter().flat_map(|secs| [&own.soak, &own.measured].map(|watch| watch.next_at(secs, scene.now)));
+    ends.flatten().chain(convictions).min()
 }

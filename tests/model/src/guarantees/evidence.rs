@@ -16,7 +16,8 @@ impl Update<'_> {
             return Ok(());
         }
         let is_elsewhere = |(field, value): (Field, Value)| {
-            self.clusters().map(|other| self.record(other)).any(|record| {
+            let ahead = self.clusters().filter(|other| self.earlier().chain([self]).any(|wave| wave.is_member(*other)));
+            ahead.map(|other| self.record(other)).any(|record| {
                 let is_peer = record.stage == Some(self.wave().stage) && record.skipped_through < Some(self.commit);
                 is_peer
                     && record.seen.verdict != Verdict::Undone

@@ -21,8 +21,10 @@ impl Hub {
                 let Some(mut trial) = app.deployments[cluster].trial else { continue };
                 let Some(turn) = self.judge_of(app, cluster) else { continue };
                 let secs = if self.sites[cluster].is_online { secs } else { 0 };
-                if trial.verdict == Verdict::Passing && turn.is_on_course(cluster) {
+                if trial.verdict == Verdict::Passing && !self.is_in_doubt(app, cluster) {
+                    let measured_secs = if trial.metrics == Metrics::Good { secs } else { 0 };
                     trial.passing_secs = longest_secs.min(trial.passing_secs + secs);
+                    trial.measured_secs = longest_secs.min(trial.measured_secs + measured_secs);
                 }
                 if self.is_blamed(app, cluster) {
                     trial.blamed_secs = turn.wave().grace_secs.min(trial.blamed_secs + secs);
@@ -46,12 +48,13 @@ impl Hub {
             let Some(turn) = self.judge_of(app, cluster) else { continue };
             if trial.verdict != Verdict::Passing || self.is_in_doubt(app, cluster) {
                 trial.passing_secs = 0;
+                trial.measured_secs = 0;
             }
             if !self.is_blamed(app, cluster) {
                 trial.blamed_secs = 0;
             }
             let is_clean = trial.verdict == Verdict::Passing && turn.is_on_course(cluster);
-            let passes = !trial.has_passed && is_clean && trial.passing_secs >= turn.soak_secs(cluster);
+            let passes = !trial.has_passed && is_clean && turn.has_soaked(cluster, trial);
             let is_convicted = trial.blamed_secs >= turn.wave().grace_secs && self.is_blamed(app, cluster);
             let works = Vec::from_iter(
                 self.apps.iter().map(|app| app.deployments[cluster].verdict() == Some(Verdict::Passing)),

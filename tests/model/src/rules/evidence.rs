@@ -40,7 +40,7 @@ impl Turn<'_> {
     /// Whether the cluster has run the release for the soak.
     pub(super) fn is_done(self, cluster: Cluster) -> bool {
         let Some(trial) = self.deployment(cluster).trial else { return self.is_in(cluster) };
-        let has_soaked = trial.verdict == Verdict::Passing && trial.passing_secs >= self.soak_secs(cluster);
+        let has_soaked = trial.verdict == Verdict::Passing && self.has_soaked(cluster, trial);
         self.is_in(cluster) && has_soaked && self.is_on_course(cluster)
     }
 
@@ -58,9 +58,10 @@ impl Turn<'_> {
         waves.take_while(move |_| !self.stage().is_expedited)
     }
 
-    pub(super) fn soak_secs(self, cluster: Cluster) -> u32 {
+    pub(super) fn has_soaked(self, cluster: Cluster, trial: Trial) -> bool {
+        let secs = if self.is_gated(cluster) { trial.measured_secs } else { trial.passing_secs };
         let soak = self.standards(cluster).map(Turn::own_soak_secs).max().unwrap_or(0);
-        if self.hub.follows(Rule::Soak) { soak } else { 0 }
+        secs >= soak || !self.hub.follows(Rule::Soak)
     }
 
     pub(super) fn own_soak_secs(self) -> u32 {
@@ -79,7 +80,7 @@ impl Turn<'_> {
         (0..FIELDS).filter(move |field| is_new(field) && self.hub.follows(Rule::OneFirst))
     }
 
-    /// After the first wave: another cluster of the stage that is already trying one of this cluster's untried changes.
+    /// After the first wave: a cluster of this wave or an earlier one of the stage that is already trying one of this cluster's untried changes.
     pub(super) fn pioneer(self, cluster: Cluster) -> Option<Cluster> {
         if self.earlier().next().is_none() || self.stage().is_expedited {
             return None;
@@ -90,7 +91,8 @@ impl Turn<'_> {
             let deployment = self.deployment(*other);
             let is_peer = deployment.stage == Some(self.wave().stage) && deployment.trial.is_some();
             let tries = |field: Field| deployment.content()[field] == content[field];
-            is_peer && !self.is_skipped(*other) && self.untried(content).filter(is_new).any(tries)
+            let is_ahead = || self.wave_of(*other).is_some_and(|index| index <= self.index);
+            is_peer && !self.is_skipped(*other) && self.untried(content).filter(is_new).any(tries) && is_ahead()
         })
     }
 

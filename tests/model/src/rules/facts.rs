@@ -124,6 +124,8 @@ pub struct Trial {
     pub verdict: Verdict,
     pub metrics: Metrics,
     pub passing_secs: u32,
+    /// The part of that time with good metrics.
+    pub measured_secs: u32,
     pub blamed_secs: u32,
 }
 

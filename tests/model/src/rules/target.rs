@@ -37,7 +37,7 @@ impl Hub {
         let is_slow = self.judge_of(app, cluster).is_some_and(|turn| turn.is_slow(cluster));
         let was_in_doubt = is_slow || self.is_in_doubt(app, cluster);
         let is_return = wave.is_none();
-        let is_known = is_return && app.deployments[cluster].has_worked(version.content);
+        let is_known = is_return && version.release.is_some() && app.deployments[cluster].has_worked(version.content);
         let exposed =
             self.apps.iter().filter(|other| other.id == id || app.declaration.watches_all || self.needs(other, app));
         let unseen = if is_known { Vec::new() } else { exposed.map(|other| other.id).collect() };
