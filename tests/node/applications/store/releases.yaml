@@ -152,12 +152,14 @@
   change:
     app: {tag: rename-and-leak}
 
-# A bad release that nothing tries: the worker would crash at its next start. The CronJob gets a similar note.
+# A bad release that nothing tries, because restarts are off: the worker would crash at its next start. The CronJob gets a similar note.
 
 - name: bad-untried-configmap
   expect: kept
   answer: "1.1"
   message: [ConfigMap, /worker, no Pod has tried]
+  bundles:
+    app: {restartOnChange: false}
   before:
     app: {worker: {tag: "1.0"}}
   change:
