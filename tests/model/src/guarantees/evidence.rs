@@ -2,7 +2,7 @@
 
 use super::ledger::Soak;
 use super::{Finding, Update, require};
-use crate::terms::{Cluster, Field, Metrics, Value, Verdict, Wave};
+use crate::terms::{Cluster, Field, Metrics, Value, Verdict, Wave, matches};
 
 fn is_enough(soak: Soak, wave: &Wave) -> bool {
     let secs = if wave.has_metric_gate { soak.with_good_metrics_secs } else { soak.secs };
@@ -108,8 +108,11 @@ impl Update<'_> {
             let is_same_stage = wave.wave().stage == stage;
             let is_broken = |cluster: &Cluster| {
                 let record = self.record(*cluster);
+                let pushed = &self.checker.history[self.commit];
+                // In another stage, the commit gave the cluster another content than in this wave.
+                let was_here = matches(&wave.wave().selector, &pushed.commit.labels[*cluster]);
                 is_same_stage && record.seen.verdict == Verdict::Failing
-                    || record.broken_with.contains(&self.checker.history[self.commit].content(self.id, *cluster))
+                    || was_here && record.broken_with.contains(&pushed.content(self.id, *cluster))
             };
             require(
                 members().filter(is_broken).count() <= wave.budget(),

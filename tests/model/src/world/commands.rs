@@ -3,7 +3,7 @@
 use super::World;
 use crate::guarantees::Event;
 use crate::rules::{App, Cause, Progress, Release, Standing};
-use crate::terms::{Cluster, Command, Hold, Number, Stage};
+use crate::terms::{Cluster, Command, Hold, Number, Stage, Verdict};
 
 /// A command as typed. Commits have their numbers, and waves count from the stage's first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +129,12 @@ impl World {
         };
         self.note(|world| format!("  {} stage {stage}: {event:?}", world.name(id)));
         self.checker.hear(id, stage, event);
+        if let Command::Retry(_) = command {
+            // The hub now asks such a spoke for what it has gone back to.
+            for (workload, deployment) in self.workloads[id].iter_mut().zip(&self.hub.apps[id].deployments) {
+                workload.is_undone &= deployment.stage != Some(stage) || deployment.verdict() != Some(Verdict::Undone);
+            }
+        }
         self.hub.command(id, stage, command);
         self.engine.iter_mut().for_each(|engine| engine.command(id, stage, command));
     }

@@ -157,11 +157,8 @@ fn back_off(shop: &mut Shop) -> &mut Shop {
 
 #[test]
 fn fix_is_not_judged_by_a_crash_from_before_it() {
-    let alone = |setting: &str| vec![config("settings", setting)];
-    let together = |setting: &str| objects(setting).to_vec();
-    let cases: [(Shop, &str, &dyn Fn(&str) -> Vec<Json>); 2] =
-        [(with_neighbour(true), OTHER, &alone), (installed(), SHOP, &together)];
-    for (mut shop, victim, objects) in cases {
+    for (mut shop, victim, first) in [(with_neighbour(true), OTHER, 1), (installed(), SHOP, 0)] {
+        let objects = |setting: &str| objects(setting)[first..].to_vec();
         let verdict = |shop: &mut Shop| shop.world.report(victim).release.verdict;
         assert_eq!(verdict(back_off(shop.release(&objects("bad")))), Some(Failing));
         assert_eq!(verdict(shop.release(&objects("still bad")).after(280)), Some(Pending));
