@@ -3,7 +3,7 @@
 use crate::facts::{AppId, Application, Clusters, Hub, Secs, Site, Union, Version};
 use crate::rules::target::{self, Direction};
 use crate::rules::turn::Scene;
-use crate::rules::{pipeline, restore, trials};
+use crate::rules::{canaries, pipeline, restore, trials};
 
 /// The result of one plan. If the plan has changed a fact, more can follow from that, so plan again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,7 +70,11 @@ fn move_clusters(hub: &mut Hub, id: AppId, now: Secs, moves: &mut Vec<Move>) {
             continue;
         }
         update(hub, id, now, |scene, next| {
-            let admitted = target::admit(scene.turn(targets.release, targets.wave), targets.direction, waiting);
+            let turn = scene.turn(targets.release, targets.wave);
+            let admitted = target::admit(turn, targets.direction, waiting);
+            if targets.direction == Direction::Forward {
+                canaries::confirm(turn, next, &admitted);
+            }
             let wave = (targets.direction == Direction::Forward).then_some(targets.wave);
             for (version, clusters) in &targets.versions {
                 let clusters = clusters & &admitted;

@@ -81,7 +81,10 @@ fn releases_of_the_store_end_as_on_real_pods() {
 #[test]
 fn generated_months_keep_the_guarantees() {
     // These have broken a guarantee under earlier wordings of the rules.
-    let saved = [2_033_887, 2_079_723, 5_023_397, 5_029_272, 5_064_175, 5_064_913, 7_033_838, 7_062_449, 7_062_927];
+    let saved = [
+        2_033_887, 2_079_723, 5_023_397, 5_029_272, 5_064_175, 5_064_913, 7_033_838, 7_062_449, 7_062_927, 8_019_688,
+        8_019_809,
+    ];
     for seed in (0..sample_or_whole(20, quick_or_full(200, 10_000))).chain(saved) {
         let options = Options { checks_engine: true, ..Options::for_seed(seed) };
         assert_eq!(month::play(&Month::generate(seed), options).breach, None, "seed {seed}");

@@ -48,6 +48,8 @@ pub struct WaveMark {
     pub progress: Progress,
     /// The clusters that a wave with a sample has chosen.
     pub canaries: Shared,
+    /// Those of them that the wave has updated.
+    pub updated: Shared,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use super::turn::Turn;
 use super::{doubt, holds, stops};
-use crate::facts::Clusters;
+use crate::facts::{Application, Clusters};
 
 /// The clusters that the wave could use, and that the release changes since the last one that the wave has passed and kept.
 pub(crate) fn changed(turn: Turn<'_>) -> Clusters {
@@ -17,7 +17,10 @@ pub(crate) fn changed(turn: Turn<'_>) -> Clusters {
 pub(crate) fn choose(turn: Turn<'_>) -> Clusters {
     let Some(sample) = &turn.wave().sample else { return Clusters::new() };
     let changed = changed(turn);
-    let mut chosen = (tried(turn, &turn.mark().canaries.0) | repaired(turn, &changed)) & turn.selected();
+    let canaries = &*turn.mark().canaries.0;
+    // A retry tries the release where it has failed.
+    let retried = holds::available(turn, &(canaries & &*turn.mark().updated.0));
+    let mut chosen = (tried(turn, canaries) | retried | repaired(turn, &changed)) & turn.selected();
     let candidates = holds::available(turn, &changed);
     let troubled = doubt::troubled(turn) & &candidates;
     let working = candidates - &troubled;
@@ -40,4 +43,13 @@ fn repaired(turn: Turn<'_>, changed: &Clusters) -> Clusters {
     let Some(previous) = turn.older().find(|older| older.has_begun()) else { return Clusters::new() };
     let unchanged = &*previous.mark().canaries.0 - changed;
     holds::available(turn, &(&unchanged - tried(turn, &unchanged)))
+}
+
+/// Makes the choice of the clusters final that the wave has just updated.
+pub(crate) fn confirm(turn: Turn<'_>, next: &mut Application, updated: &Clusters) {
+    let canaries = updated & &*turn.mark().canaries.0;
+    if !canaries.is_empty() {
+        next.release_mut(turn.release.number).marks.waves[turn.index].updated =
+            (canaries | &*turn.mark().updated.0).into();
+    }
 }

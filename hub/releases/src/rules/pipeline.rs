@@ -55,7 +55,7 @@ fn next_mark(turn: Turn<'_>) -> Option<WaveMark> {
     } else {
         return None;
     };
-    Some(WaveMark { approvals: turn.mark().approvals, progress, canaries })
+    Some(WaveMark { progress, canaries, ..turn.mark().clone() })
 }
 
 /// A wave drops a release for a newer one, but not twice in a row.

@@ -283,7 +283,6 @@ impl Checker {
         for record in self.records.iter_mut().map(|records| &mut records[cluster]) {
             record.forget();
             record.content = None;
-            record.updates.clear();
             record.disturbed_at = now;
         }
     }

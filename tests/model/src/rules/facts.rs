@@ -46,6 +46,8 @@ pub struct WaveMark {
     pub progress: Progress,
     /// The clusters that `take` chose.
     pub canaries: Vec<Cluster>,
+    /// Those of them that the wave has updated.
+    pub updated: BTreeSet<Cluster>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

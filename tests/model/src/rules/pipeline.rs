@@ -35,7 +35,7 @@ impl Turn<'_> {
         } else {
             return None;
         };
-        Some(WaveMark { approvals: self.mark().approvals, progress, canaries })
+        Some(WaveMark { progress, canaries, ..self.mark().clone() })
     }
 
     /// Whether a newer release has begun this wave. One whose policy lacks the wave needs only to have begun the stage.
@@ -87,7 +87,8 @@ impl Turn<'_> {
             true => self.mark().canaries.contains(&cluster),
             false => {
                 let was_canary = previous.is_some_and(|older| older.mark().canaries.contains(&cluster));
-                was_canary && !changed.contains(&cluster) && self.is_available(cluster)
+                let is_final = self.mark().updated.contains(&cluster) && self.mark().canaries.contains(&cluster);
+                (is_final || was_canary && !changed.contains(&cluster)) && self.is_available(cluster)
             }
         };
         let mut chosen: Vec<Cluster> = self.selected().filter(|cluster| is_kept(*cluster)).collect();

@@ -41,6 +41,10 @@ impl Hub {
         let exposed =
             self.apps.iter().filter(|other| other.id == id || app.declaration.watches_all || self.needs(other, app));
         let unseen = if is_known { Vec::new() } else { exposed.map(|other| other.id).collect() };
+        if let Some((number, index)) = version.release.zip(wave) {
+            let mark = &mut self.apps[id].releases[number].waves[index];
+            mark.updated.extend(mark.canaries.iter().filter(|canary| **canary == cluster));
+        }
         let deployment = &mut self.apps[id].deployments[cluster];
         deployment.unseen_beside = unseen.into_iter().collect();
         if was_in_doubt {
