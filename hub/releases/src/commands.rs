@@ -1,6 +1,6 @@
 //! Operators' commands for one stage of an application. Each names its release, so a newer commit cannot change its meaning.
 
-use crate::facts::{Application, Cause, Clusters, Number, Progress, Standing, Stop, Verdict};
+use crate::facts::{Application, Cause, Clusters, Number, Progress, Standing, Stop, Verdict, Version};
 use crate::policy::Stage;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +138,8 @@ fn retry(app: &mut Application, stage: Stage, number: Number) {
     own.forgive(&clusters);
     let undone = clusters & own.with_verdict(Verdict::Undone);
     own.verdict.assign(Verdict::Starting, &undone);
-    for (version, clusters) in own.last_worked(undone, |_| true) {
-        own.runs.assign(version, &clusters);
+    own.runs.assign(Version::default(), &undone);
+    for (version, clusters) in own.previous.iter() {
+        own.runs.assign(*version, &(clusters & &undone));
     }
 }

@@ -51,9 +51,12 @@ pub enum Flag {
 pub struct Deployments {
     #[serde(skip_serializing_if = "Column::is_empty")]
     pub stage: Column<Stage>,
-    /// A cluster with a version has a trial, which the next six columns describe.
+    /// A cluster with a version has a trial, which the next seven columns describe.
     #[serde(skip_serializing_if = "Column::is_empty")]
     pub runs: Column<Version>,
+    /// A site that undoes the update goes back to this. Without it, the site is empty then.
+    #[serde(skip_serializing_if = "Column::is_empty")]
+    pub previous: Column<Version>,
     #[serde(skip_serializing_if = "Column::is_empty")]
     pub verdict: Column<Verdict>,
     #[serde(skip_serializing_if = "Column::is_empty")]
@@ -125,6 +128,7 @@ impl Deployments {
 
     pub(crate) fn end_trials(&mut self, clusters: &Clusters) {
         self.runs.clear(clusters);
+        self.previous.clear(clusters);
         self.verdict.clear(clusters);
         self.metrics.clear(clusters);
         self.flags.clear(clusters);
@@ -172,6 +176,7 @@ impl Deployments {
     pub(crate) fn toggle(&mut self, other: &Self) {
         self.stage.toggle(&other.stage);
         self.runs.toggle(&other.runs);
+        self.previous.toggle(&other.previous);
         self.verdict.toggle(&other.verdict);
         self.metrics.toggle(&other.metrics);
         self.flags.toggle(&other.flags);

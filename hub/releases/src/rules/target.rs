@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::holds::{self, Slots};
 use super::turn::{Scene, Turn};
 use super::{evidence, pipeline, stops, suspects};
-use crate::facts::{Application, Clusters, Flag, Metrics, Number, Site, Standing, Union, Version};
+use crate::facts::{Application, Clusters, Flag, Metrics, Number, Site, Standing, Union, Verdict, Version};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Direction {
@@ -156,6 +156,9 @@ pub(crate) fn start(
     }
     let next = &mut next.deployments;
     next.start_trials(version, clusters);
+    let started = (own.with_verdict(Verdict::Passing) | own.with_verdict(Verdict::Failing)) & clusters;
+    own.previous.iter().for_each(|(previous, sites)| next.previous.add(*previous, &(sites & clusters)));
+    own.versions_of(&started).for_each(|(replaced, sites)| next.previous.assign(replaced, &sites));
     next.flags.add(Flag::Broken, &(clusters & own.with_flag(Flag::Broken)));
     next.flags.add(Flag::FoundDamage, &(suspects::damage(scene.hub, scene.app) & clusters));
     let mut unfamiliar = clusters.clone();

@@ -29,10 +29,10 @@ pub(crate) fn judge(scene: &Scene<'_>, next: &mut Application) {
             let neighbour = &scene.hub.applications[*id].deployments;
             next.deployments.unseen_beside.remove(id, &(&working & neighbour.with_verdict(Verdict::Passing)));
         }
-        // Content that a cluster has brought along or returned to needs no soak to be its way back.
-        let worked = if version.release.is_none() { clean } else { (clean & own.with_flag(Flag::Returned)) | &passing };
+        // Content that a cluster brought along is a way back at once.
+        let worked = if version.release.is_none() { &clean } else { &passing };
         if !worked.is_empty() {
-            next.deployments.record_work(version, &worked);
+            next.deployments.record_work(version, worked);
         }
         pass(next, version, &passing);
         fail(next, version, &(convicted | (clusters & own.with_verdict(Verdict::Undone))));
@@ -43,7 +43,6 @@ pub(crate) fn judge(scene: &Scene<'_>, next: &mut Application) {
 fn unsettled(scene: &Scene<'_>) -> Clusters {
     let own = &scene.app.deployments;
     let settled = own.with_flag(Flag::Passed) & own.with_verdict(Verdict::Passing);
-    let settled = settled - own.with_flag(Flag::Returned);
     let adopted = own.runs.select(|version| version.release.is_none());
     [&(own.runs.all() - settled), &adopted, scene.in_doubt(), &own.blame.all(), &own.unseen_beside.all()].union()
 }

@@ -61,7 +61,7 @@ impl Hub {
             );
             let deployment = &mut self.apps[id].deployments[cluster];
             deployment.unseen_beside.retain(|other| !(works[id] && works[*other]));
-            let is_way_back = (trial.version.release.is_none() || trial.is_return) && is_clean;
+            let is_way_back = trial.version.release.is_none() && is_clean;
             if (passes || is_way_back) && deployment.worked.last() != Some(&trial.version) {
                 deployment.worked.push(trial.version);
             }

@@ -72,7 +72,7 @@ impl App {
             if let Some(trial) = &mut deployment.trial {
                 trial.blamed_secs = 0;
                 if trial.verdict == Verdict::Undone {
-                    trial.version = deployment.worked.last().copied().unwrap_or_default();
+                    trial.version = trial.previous;
                     trial.verdict = Verdict::Starting;
                 }
             }

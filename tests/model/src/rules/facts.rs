@@ -117,6 +117,8 @@ pub struct Deployment {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Trial {
     pub version: Version,
+    /// A site that undoes the update goes back to this.
+    pub previous: Version,
     pub is_return: bool,
     pub has_passed: bool,
     /// An application that depends on this one was broken before the trial began.

@@ -36,6 +36,9 @@ impl Hub {
         let is_broken = self.failing(cluster).any(|broken| broken.id == id);
         let is_slow = self.judge_of(app, cluster).is_some_and(|turn| turn.is_slow(cluster));
         let was_in_doubt = is_slow || self.is_in_doubt(app, cluster);
+        let old = app.deployments[cluster].trial.unwrap_or_default();
+        let previous =
+            if matches!(old.verdict, Verdict::Passing | Verdict::Failing) { old.version } else { old.previous };
         let is_return = wave.is_none();
         let is_known = is_return && version.release.is_some() && app.deployments[cluster].has_worked(version.content);
         let exposed =
@@ -51,8 +54,15 @@ impl Hub {
             deployment.doubted.insert(deployment.content());
             deployment.trouble = deployment.release().or(Some(0));
         }
-        deployment.trial =
-            Some(Trial { version, is_return, has_passed: is_return, found_damage, is_broken, ..Trial::default() });
+        deployment.trial = Some(Trial {
+            version,
+            previous,
+            is_return,
+            has_passed: is_return,
+            found_damage,
+            is_broken,
+            ..Trial::default()
+        });
     }
 
     /// The release that the cluster's wave is working on, or else the last one that it has passed.
