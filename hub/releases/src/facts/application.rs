@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::AppId;
 use super::clusters::{Clusters, Union};
 use super::column::Column;
 use super::content::{Cells, ContentId, Contents};
-use super::deployments::Deployments;
+use super::deployments::{AppId, Deployments};
 use super::proof::Proof;
 use super::release::{Number, Release, Stop};
 use crate::policy::{Declaration, Stage};

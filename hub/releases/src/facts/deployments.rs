@@ -2,13 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::AppId;
 use super::clusters::Clusters;
 use super::column::Column;
 use super::content::ContentId;
 use super::release::Number;
 use super::stopwatch::Stopwatch;
 use crate::policy::Stage;
+
+/// An application's position among those of the hub. It survives a rename.
+pub type AppId = usize;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Version {

@@ -19,11 +19,8 @@ pub use clusters::{Cluster, Clusters, Shared};
 pub use column::Column;
 pub(crate) use content::Changes;
 pub use content::{Cell, Cells, ContentId, ContentRow, Field, Value};
-pub use deployments::{Deployments, Flag, Metrics, Verdict, Version};
+pub use deployments::{AppId, Deployments, Flag, Metrics, Verdict, Version};
 pub use hub::{Hub, Labels, Site};
 pub use proof::{Change, ProofRow};
 pub use release::{Branch, Cause, Commit, Marks, Number, Progress, Release, StageMark, Standing, Stop, WaveMark};
 pub use stopwatch::{Count, Secs, Stopwatch};
-
-/// An application's position in [`Hub::applications`]. It survives a rename.
-pub type AppId = usize;
