@@ -1,8 +1,8 @@
 //! Rule 5: the one list of reasons for which a cluster does not start a release.
 
-use super::turn::Turn;
+use super::turn::{Scene, Turn};
 use super::{dependencies, doubt, evidence, restore, stops};
-use crate::facts::{Branch, Cluster, Clusters, Site, Standing, Verdict};
+use crate::facts::{Application, Branch, Cluster, Clusters, Site, Standing, Union, Verdict};
 
 /// Why a cluster does not run the newest release. A hold that names a cluster waits for that cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,12 +138,27 @@ fn lacks_approval(turn: Turn<'_>) -> bool {
     turn.mark().approvals < turn.wave().approvals.max(added)
 }
 
+/// The clusters in which the other application is starting an update, if the site can undo that one or this one.
+fn rivals(turn: Turn<'_>, other: &Application) -> Clusters {
+    let starting = other.deployments.with_verdict(Verdict::Starting);
+    if turn.wave().reverts_at_site {
+        return starting.clone();
+    }
+    let mut waves = other.releases.iter().flat_map(|release| &release.declaration.waves);
+    if starting.is_empty() || !waves.any(|wave| wave.reverts_at_site) {
+        return Clusters::new();
+    }
+    let scene = Scene::new(turn.scene.hub, other, turn.scene.now);
+    let undoable = scene.judges(starting).into_iter().filter(|(judge, ..)| judge.wave().reverts_at_site);
+    undoable.map(|(.., clusters)| clusters).union()
+}
+
 /// A slot is a running update in a connected cluster.
 pub(crate) struct Slots {
     limit: Option<u64>,
     members: Clusters,
     taken: Clusters,
-    /// A site with `revertIfCutOff` takes one unconfirmed update at a time, so that it knows which to undo.
+    /// An update that its site can undo starts alone, so that a cut-off has one cause.
     busy_sites: Clusters,
 }
 
@@ -152,12 +167,8 @@ impl Slots {
         let limit = turn.wave().max_concurrent;
         let members = if limit.is_some() { turn.members() } else { Clusters::new() };
         let taken = turn.deployments().with_verdict(Verdict::Starting) & &members & turn.scene.sites(Site::Online);
-        let mut busy_sites = Clusters::new();
-        if turn.wave().reverts_at_site {
-            for other in turn.scene.hub.applications.iter().filter(|other| other.id != turn.app().id) {
-                busy_sites |= other.deployments.with_verdict(Verdict::Starting);
-            }
-        }
+        let others = turn.scene.hub.applications.iter().filter(|other| other.id != turn.app().id);
+        let busy_sites = others.map(|other| rivals(turn, other)).union();
         Self { limit, members, taken, busy_sites }
     }
 

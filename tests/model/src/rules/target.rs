@@ -183,11 +183,12 @@ impl Turn<'_> {
         !(is_full && self.hub.follows(Rule::Slots) || self.would_confuse_the_site(cluster))
     }
 
-    /// A site with `revertIfCutOff` takes one unconfirmed update at a time, so that it knows which to undo.
+    /// An update that its site can undo starts alone, so that a cut-off has one cause.
     fn would_confuse_the_site(self, cluster: Cluster) -> bool {
-        let is_starting =
-            |app: &App| app.id != self.app.id && app.deployments[cluster].verdict() == Some(Verdict::Starting);
-        self.wave().reverts_at_site && self.hub.apps.iter().any(is_starting) && self.hub.follows(Rule::OneUnconfirmed)
+        let others = self.hub.apps.iter().filter(|app| app.id != self.app.id);
+        let mut starting = others.filter(|app| app.deployments[cluster].verdict() == Some(Verdict::Starting));
+        let reverts = |app: &App| self.hub.judge_of(app, cluster).is_some_and(|turn| turn.wave().reverts_at_site);
+        starting.any(|app| self.wave().reverts_at_site || reverts(app)) && self.hub.follows(Rule::OneUnconfirmed)
     }
 
     /// A dependency must work, and have its change of the same commit. `until: current` adds its earlier changes.

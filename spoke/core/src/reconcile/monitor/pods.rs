@@ -154,10 +154,10 @@ impl Monitor<'_> {
     fn list_first_pods(&mut self, identity: &Identity, read: PodRead, revision: Revision) {
         let has_release = !self.bundle.release.state.needs_baseline;
         let release = &self.bundle.release;
-        let is_watched = release.is_watched();
-        let recorded = (!release.reads_earlier_exits).then(|| release.state.were_restarting.contains(identity));
+        let is_recorded = release.is_watched() && !release.reads_earlier_exits;
+        let was_restarting = release.state.were_restarting.contains(identity);
         let Some((_, monitor)) = self.current_read(identity, read) else { return };
-        if let Some(was_restarting) = recorded.filter(|_| is_watched) {
+        if is_recorded {
             monitor.restarts().recall(was_restarting);
         }
         // A failed Job is explained by its last attempt.
