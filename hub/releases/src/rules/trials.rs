@@ -18,7 +18,8 @@ pub(crate) fn judge(scene: &Scene<'_>, next: &mut Application) {
         let blamed = &clusters & &scene.suspicion().blamed;
         let working = &clusters & own.with_verdict(Verdict::Passing);
         let clean = evidence::on_course(turn, &working);
-        let passing = evidence::soaked(turn, &clean - own.with_flag(Flag::Passed));
+        let soaked = evidence::soaked(turn, clean.clone());
+        let passing = &soaked - own.with_flag(Flag::Passed);
         let convicted = own.blame.reached(turn.wave().grace_secs, scene.now, blamed.clone());
 
         let interrupted = &clusters - (&working - scene.in_doubt());
@@ -34,6 +35,10 @@ pub(crate) fn judge(scene: &Scene<'_>, next: &mut Application) {
         if !worked.is_empty() {
             next.deployments.record_work(version, worked);
         }
+        // A rollback needs no trial, but it can be the first to show that a value works.
+        if !soaked.is_empty() {
+            next.proof.prove(&next.contents, version.content, &soaked);
+        }
         pass(next, version, &passing);
         fail(next, version, &(convicted | (clusters & own.with_verdict(Verdict::Undone))));
     }
@@ -42,7 +47,7 @@ pub(crate) fn judge(scene: &Scene<'_>, next: &mut Application) {
 /// The clusters for which a judgement can change a fact.
 fn unsettled(scene: &Scene<'_>) -> Clusters {
     let own = &scene.app.deployments;
-    let settled = own.with_flag(Flag::Passed) & own.with_verdict(Verdict::Passing);
+    let settled = (own.with_flag(Flag::Passed) & own.with_verdict(Verdict::Passing)) - own.with_flag(Flag::Returned);
     let adopted = own.runs.select(|version| version.release.is_none());
     [&(own.runs.all() - settled), &adopted, scene.in_doubt(), &own.blame.all(), &own.unseen_beside.all()].union()
 }
@@ -51,7 +56,6 @@ fn pass(app: &mut Application, version: Version, clusters: &Clusters) {
     if clusters.is_empty() {
         return;
     }
-    app.proof.prove(&app.contents, version.content, clusters);
     app.deployments.flags.add(Flag::Passed, clusters);
     app.deployments.trouble.clear(clusters);
     app.deployments.failed = without(app, &app.deployments.failed, version.content, clusters);

@@ -78,6 +78,8 @@ pub(super) struct Record {
     /// Its last assignment.
     pub(super) content: Option<Content>,
     pub(super) commit: Option<usize>,
+    /// The last commit that started here before that one. A site that undoes an update runs it again.
+    started_commit: Option<usize>,
     pub(super) has_gone_back: bool,
     /// As of its last connection.
     pub(super) seen: Seen,
@@ -223,7 +225,8 @@ impl Checker {
                         record.updates.retain(|(other, _)| *other != commit);
                     }
                     if record.seen.verdict == Verdict::Undone {
-                        record.commit = None;
+                        record.commit = record.started_commit;
+                        record.content = record.seen.content;
                         record.seen.verdict = Verdict::Starting;
                     }
                 }
@@ -283,6 +286,7 @@ impl Checker {
         for record in self.records.iter_mut().map(|records| &mut records[cluster]) {
             record.forget();
             record.content = None;
+            record.updates.clear();
             record.disturbed_at = now;
         }
     }
@@ -296,6 +300,9 @@ impl Checker {
         wave: Option<usize>,
     ) {
         let record = &mut self.records[id][cluster];
+        if matches!(record.seen.verdict, Verdict::Passing | Verdict::Failing) {
+            record.started_commit = record.commit;
+        }
         record.content = Some(content);
         record.commit = commit;
         record.has_gone_back = wave.is_none();
@@ -310,6 +317,7 @@ impl Record {
     /// The cluster starts afresh with what it runs.
     fn forget(&mut self) {
         self.commit = None;
+        self.started_commit = None;
         self.harm = None;
         self.has_gone_back = false;
         self.broken_with.clear();

@@ -54,7 +54,11 @@ impl Hub {
                 trial.blamed_secs = 0;
             }
             let is_clean = trial.verdict == Verdict::Passing && turn.is_on_course(cluster);
-            let passes = !trial.has_passed && is_clean && turn.has_soaked(cluster, trial);
+            let has_soaked = is_clean && turn.has_soaked(cluster, trial);
+            let passes = has_soaked && !trial.has_passed;
+            if has_soaked {
+                proven.extend(trial.version.content.into_iter().enumerate());
+            }
             let is_convicted = trial.blamed_secs >= turn.wave().grace_secs && self.is_blamed(app, cluster);
             let works = Vec::from_iter(
                 self.apps.iter().map(|app| app.deployments[cluster].verdict() == Some(Verdict::Passing)),
@@ -67,7 +71,6 @@ impl Hub {
             }
             if passes {
                 trial.has_passed = true;
-                proven.extend(trial.version.content.into_iter().enumerate());
                 deployment.failed.remove(&trial.version.content);
                 deployment.doubted.remove(&trial.version.content);
                 deployment.trouble = None;

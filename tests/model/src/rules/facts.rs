@@ -25,7 +25,7 @@ pub struct App {
     pub first_release: Number,
     pub stops: Vec<Stop>,
     pub paused: BTreeSet<Stage>,
-    /// The values that have passed a trial in some cluster.
+    /// The values that have worked for the soak in some cluster.
     pub proven: BTreeSet<(Field, Value)>,
     pub deployments: Vec<Deployment>,
 }

@@ -154,7 +154,8 @@ impl Monitor<'_> {
     fn list_first_pods(&mut self, identity: &Identity, read: PodRead, revision: Revision) {
         let has_release = !self.bundle.release.state.needs_baseline;
         let release = &self.bundle.release;
-        let is_recorded = release.is_watched() && !release.reads_earlier_exits;
+        let is_watched = release.is_watched();
+        let is_recorded = is_watched && !release.reads_earlier_exits;
         let was_restarting = release.state.were_restarting.contains(identity);
         let Some((_, monitor)) = self.current_read(identity, read) else { return };
         if is_recorded {
