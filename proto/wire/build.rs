@@ -38,13 +38,9 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     for file in FILES {
         println!("cargo::rerun-if-changed={}", root.join(file).display());
     }
-    let mut descriptors = protox::compile(FILES, [&root])?;
+    let descriptors = protox::compile(FILES, [&root])?;
     let out = env::var("OUT_DIR")?;
     fs::write(Path::new(&out).join("descriptors.bin"), descriptors.encode_to_vec())?;
-    // Tests must keep calling the deprecated RPCs without warnings. `tests/tidy` keeps the CLI and console off them.
-    let methods =
-        descriptors.file.iter_mut().flat_map(|file| &mut file.service).flat_map(|service| &mut service.method);
-    methods.filter_map(|method| method.options.as_mut()).for_each(|options| options.deprecated = None);
     // The generated `connect` constructor would clash with the `Connect` RPC. Callers build their own TLS channels
     // anyway.
     let build = tonic_prost_build::configure().build_transport(false);

@@ -120,8 +120,6 @@ mod tests {
             ("get", "rollouts", ""),
             ("rollout", "undo", "web"),
             ("rollout", "history", "web"),
-            ("cluster", "list", ""),
-            ("source", "list", ""),
         ] {
             assert!(parse(&format!("{parent} {name} {rest}")).is_ok(), "{parent} {name}");
             let help = parse(&format!("{parent} --help")).err().map(|help| help.to_string()).unwrap_or_default();

@@ -316,7 +316,6 @@ fn diff_lists_objects_and_fields() {
         pointer: pointer.into(),
         live: live.map(Into::into),
         desired: bound.map(Into::into),
-        ..Default::default()
     };
     let object = |object: &str, change: &str, fields: Vec<detail::DiffField>| detail::DiffObject {
         object: object.into(),

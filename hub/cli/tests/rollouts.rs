@@ -11,7 +11,7 @@ use proto_wire::status as wire;
 use serde_json::json;
 
 fn by_ada(reason: &str) -> rollout::Attribution {
-    rollout::Attribution { actor: "ada".into(), reason: Some(reason.into()), ..Default::default() }
+    rollout::Attribution { actor: "ada".into(), reason: Some(reason.into()) }
 }
 
 fn wave(title: &str, state: &str, clusters: u64, healthy: u64) -> rollout::Wave {
@@ -148,7 +148,7 @@ fn rolled_back_release_shows_no_pending_waves() {
 }
 
 #[test]
-fn json_has_plain_keys_beside_the_deprecated_ones() {
+fn json_has_plain_keys() {
     let wave = wire::Wave {
         state: wire::WaveState::Paused.into(),
         healthy: 1,
@@ -170,23 +170,23 @@ fn json_has_plain_keys_beside_the_deprecated_ones() {
     };
     let rollout = serde_json::to_value(rollout::Rollout::from(details)).unwrap();
     let wave = &rollout["waves"][0];
-    for (object, plain, deprecated, value) in [
-        (&rollout, "stopped_by", "said", json!({"actor": "ada", "who": "ada", "reason": "latency", "why": "latency"})),
-        (&rollout, "is_rollback", "back", json!(true)),
-        (&rollout, "has_queued", "next", json!(false)),
-        (&rollout, "continues_on_failure", "continues", json!(true)),
-        (&rollout, "healthy", "well", json!(7)),
-        (wave, "healthy", "well", json!(1)),
-        (wave, "updating", "under_way", json!(2)),
-        (wave, "offline", "silent", json!(3)),
-        (wave, "awaiting_window", "shut", json!(4)),
-        (wave, "issues_more", "troubles_more", json!(5)),
-        (wave, "soak_remaining_secs", "soaks_secs", json!(6)),
-        (wave, "issues", "troubles", json!([{"cluster": "a", "failed": false, "awaited": false, "message": ""}])),
+    for (object, key, value) in [
+        (&rollout, "stopped_by", json!({"actor": "ada", "reason": "latency"})),
+        (&rollout, "is_rollback", json!(true)),
+        (&rollout, "has_queued", json!(false)),
+        (&rollout, "continues_on_failure", json!(true)),
+        (&rollout, "healthy", json!(7)),
+        (wave, "healthy", json!(1)),
+        (wave, "updating", json!(2)),
+        (wave, "offline", json!(3)),
+        (wave, "awaiting_window", json!(4)),
+        (wave, "issues_more", json!(5)),
+        (wave, "soak_remaining_secs", json!(6)),
+        (wave, "issues", json!([{"cluster": "a", "failed": false, "awaited": false, "message": ""}])),
     ] {
-        assert_eq!([&object[plain], &object[deprecated]], [&value; 2], "{plain}");
+        assert_eq!(object[key], value, "{key}");
     }
-    assert_eq!([&wave["status"], &wave["state"]], ["paused", "stopped"]);
+    assert_eq!(wave["status"], "paused");
 }
 
 #[test]

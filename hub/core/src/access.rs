@@ -24,26 +24,20 @@ pub use workload::{issuer_credentials, workload_principal};
 pub use crate::state::command::{Subject, SubjectKind};
 pub use hub_desired::source::catalog::spec::Role;
 
-use std::collections::BTreeMap;
-
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::Catalog;
 
 use crate::state::Fleet;
 use crate::state::command::Command;
 
-/// The commands that make the stored role bindings equal those of the root source. `None` while the level is too low.
-/// A binding that some replica could not store counts as not declared.
+/// The commands that make the stored role bindings equal those of the root source.
 #[must_use]
-pub fn binding_changes(fleet: &Fleet, root: &Catalog) -> Option<Vec<Command>> {
+pub fn binding_changes(fleet: &Fleet, root: &Catalog) -> Vec<Command> {
     let stored = &fleet.access().bindings;
-    let declared: BTreeMap<_, _> =
-        root.role_bindings.iter().filter(|(_, item)| fleet.supports(item.spec.feature())).collect();
-    let removed = stored.keys().filter(|name| !declared.contains_key(name)).map(|name| (name, None));
-    let changed = declared.iter().filter(|(name, item)| stored.get(**name) != Some(&item.spec));
-    let changed = changed.map(|(name, item)| (*name, Some(item.spec.clone())));
-    let commands = changed.chain(removed).map(|(name, spec)| Command::RoleBinding { name: name.clone(), spec });
-    (fleet.supports(Feature::Access)).then(|| commands.collect())
+    let declared = &root.role_bindings;
+    let removed = stored.keys().filter(|name| !declared.contains_key(*name)).map(|name| (name, None));
+    let changed = declared.iter().filter(|(name, item)| stored.get(*name) != Some(&item.spec));
+    let changed = changed.map(|(name, item)| (name, Some(item.spec.clone())));
+    changed.chain(removed).map(|(name, spec)| Command::RoleBinding { name: name.clone(), spec }).collect()
 }
 
 /// The commands that make the stored `may.rollouts` of each source equal to those in the root source.
@@ -57,7 +51,7 @@ pub fn permitted_policy_changes(fleet: &Fleet, root: &Catalog) -> Vec<Command> {
         Some(Vec::from_iter(offered.flat_map(|policy| [policy.clone(), policy.with_first_approval()])))
     };
     let sources = root.sources.keys().chain(stored.keys().filter(|source| !root.sources.contains_key(*source)));
-    let wanted = sources.filter(|_| fleet.supports(Feature::Approvers)).map(|source| (source, declared(source)));
+    let wanted = sources.map(|source| (source, declared(source)));
     let changed = wanted.filter(|(source, policies)| stored.get(*source) != policies.as_ref());
     changed.map(|(source, policies)| Command::PermitPolicies { source: source.clone(), policies }).collect()
 }

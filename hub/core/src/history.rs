@@ -47,7 +47,6 @@ pub struct Record {
     pub clusters: BTreeMap<u32, String>,
     /// By full bundle name.
     pub assignments: BTreeMap<String, Vec<Assigned>>,
-    /// Kept apart from `events`, so that an older replica ignores them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cluster_changes: Vec<ClusterChange>,
 }
@@ -116,7 +115,7 @@ pub fn derive(before: &Fleet, entry: &Entry, after: &Fleet) -> Option<Record> {
     for name in affected_bundles(before, entry, after) {
         let (old, new) = (before.bundles().get(name).map(|one| &**one), after.bundles().get(name).map(|one| &**one));
         record.events.extend(rollouts::events(after, name, old, new));
-        let changes = assignments::changes(after, name, old, new);
+        let changes = assignments::changes(after, old, new);
         if !changes.is_empty() {
             record.assignments.insert(name.to_owned(), changes);
         }
@@ -163,8 +162,7 @@ fn replaced_bundles<'a>(before: &'a Fleet, after: &'a Fleet) -> BTreeSet<&'a str
 /// A baseline for a history that starts at this state: its assignments, and the events that `Fleet` still remembers.
 #[must_use]
 pub fn seed(fleet: &Fleet) -> Record {
-    let current =
-        fleet.bundles().iter().map(|(name, bundle)| (name.clone(), assignments::current(fleet, name, bundle)));
+    let current = fleet.bundles().iter().map(|(name, bundle)| (name.clone(), assignments::current(fleet, bundle)));
     Record {
         revision: fleet.revision(),
         at_unix_millis: fleet.at_unix_millis(),

@@ -15,9 +15,6 @@ pub const NODE_COUNT_PAUSE_MILLIS: u64 = 3_600_000;
 pub const JOIN_PAUSE_MILLIS_PER_1000_PAIRS: u64 = 20;
 pub const JOIN_PAUSE_MILLIS_MAX: u64 = 30_000;
 
-/// The limit below fleet level 9. Older replicas refuse further clusters, and all replicas must reach the same state.
-pub const CLUSTERS_BEFORE_UPGRADE_MAX: usize = 20_000;
-
 pub const MOVES_PER_ENTRY_MAX: usize = 4_096;
 /// Clusters per bundle and log entry that are assigned the last proven release while a newer one rolls out. Each may
 /// have its own variables.
@@ -90,7 +87,7 @@ pub const OPERATOR_CERTIFICATE_SECS: u64 = 365 * 24 * 3600;
 pub const CERTIFICATE_BACKDATE_SECS: u64 = 24 * 3600;
 /// Join tokens that a hub keeps: one for each cluster, and some to spare.
 pub const JOIN_TOKENS_MAX: usize = CLUSTERS_MAX + FEW_JOIN_TOKENS;
-/// The limit below fleet level 10. Up to this number, each new token also removes the expired ones.
+/// Up to this number, each new token also removes the expired ones.
 pub const FEW_JOIN_TOKENS: usize = 1_000;
 /// Lifetime of the session that a job gets for its ID token.
 pub const WORKLOAD_SESSION_SECS: u64 = 3600;

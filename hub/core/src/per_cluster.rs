@@ -15,7 +15,6 @@ use hub_desired::desired::{
     ClusterFacts, Goals, Inputs, PerCluster, Purpose, RenderInput, RenderPlan, Renderings, SharedDeclarations,
     Unrendered,
 };
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_desired::source::catalog::{Catalog, DefectReason, full_name};
@@ -187,7 +186,7 @@ impl<'a> PerClusterPlan<'a> {
         if has_cached
             || pending == total
             || may_be_unchanged
-            || !self.allows_pending(name, desired, per_cluster, is_changed || is_under_way)
+            || !self.allows_pending(name, desired, is_changed || is_under_way)
         {
             let is_join = goal.is_some() && !displaces_content && !is_changed && pending <= JOINING_MAX;
             let describe = if are_checks(&per_cluster.unrendered) { describe_late_checks } else { describe_rendering };
@@ -220,7 +219,7 @@ impl<'a> PerClusterPlan<'a> {
             );
         }
         // A failed check settles its promise too. A publish would add a revision, which a rollback would then return to.
-        if per_cluster.has_late_checks && self.fleet.supports(Feature::LateChecks) {
+        if per_cluster.has_late_checks {
             let refused = desired.goal.iter().filter(|(pair, _)| is_refusal(pair)).flat_map(|(_, clusters)| clusters);
             promised.extend(refused.filter(|cluster| self.fleet.delivery().is_pending(goal.get(cluster))));
         }
@@ -250,20 +249,19 @@ impl<'a> PerClusterPlan<'a> {
         !cached.is_empty()
     }
 
-    fn allows_pending(&self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster, is_release: bool) -> bool {
+    fn allows_pending(&self, name: &str, desired: &DesiredBundle, is_release: bool) -> bool {
         let fleet = &self.fleet;
-        // A cluster that only joins a later stage has no candidate to hold up. Below level 12, no candidate is filled.
+        // A cluster that only joins a later stage has no candidate to hold up.
         let is_promoted = desired.stage.as_ref().is_some_and(|role| role.upstream().is_some());
-        let awaits_all = is_promoted && !(is_release && fleet.supports(Feature::Decisions));
+        let awaits_all = is_promoted && !is_release;
         // In both cases, a goal that the publish would drop may be the only copy of a password.
         let is_recovering = fleet.bundles().get(name).is_some_and(|bundle| bundle.goals.stale());
         let takes_over = self.inputs.catalog.bundles.get(name).is_some_and(|item| {
             item.spec.replaces.iter().any(|old| fleet.bundles().contains_key(&full_name(&item.source, old)))
         });
-        let feature = if per_cluster.has_late_checks { Feature::LateChecks } else { Feature::PendingGoals };
         // Only the content for the clusters of a withdrawn release shows whether a new bundle repeats it.
         let may_be_withdrawn = !fleet.bundles().contains_key(name)
             && fleet.bundles().values().any(|other| other.proofs.withdrawal().is_some());
-        fleet.supports(feature) && !awaits_all && !is_recovering && !takes_over && !may_be_withdrawn
+        !awaits_all && !is_recovering && !takes_over && !may_be_withdrawn
     }
 }

@@ -22,7 +22,6 @@ mod handover;
 pub mod holds;
 mod index;
 mod inputs;
-mod legacy;
 mod revert_comparison;
 pub mod rollout;
 mod rollout_gate;
@@ -172,7 +171,6 @@ fn bundle_plans<'a, 'b>(
         plan.findings = application::new_findings(fleet, &links, name, bundle, inputs);
         withdrawn::hold_repetition(fleet, facts, &withdrawals, &mut plan);
         plan.find_taken_back(&connectivity.disconnected);
-        legacy::restrict_to_level(fleet, &mut plan);
         plan.find_removals(&mut cache);
         plan.guard(fleet, facts, hub, &index.clusters.undeclared);
         names.extend(plan.removals.values().flat_map(|removals| &removals.pending_owners).cloned());

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::spec::EnrollGrant;
 use hub_desired::source::selector::check_label;
 use proto_model::name;
@@ -58,9 +57,6 @@ pub fn decide<'a>(
     now_unix_millis: u64,
 ) -> Result<Decision<'a>, String> {
     let Request { manager, cluster, object_namespace: namespace, .. } = request;
-    if !fleet.supports(Feature::Provisioning) {
-        return Err(Feature::Provisioning.unsupported_message(fleet.level()));
-    }
     let grant = grants.iter().find(|grant| grant.covers(cluster, namespace)).ok_or_else(|| {
         format!(
             "cluster {manager} may not enroll {cluster} from namespace {namespace}; allow it in spec.mayEnroll of \

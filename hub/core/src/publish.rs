@@ -23,7 +23,6 @@ pub use clusters::cluster_facts;
 pub use earlier_heads::{EarlierHead, earlier_heads};
 pub use force_push::add_removed_commits;
 use hub_desired::desired::{DeployedBundles, GoalCache, Goals, OverrideDigest};
-use hub_desired::feature::Feature;
 use hub_desired::goal::{Bits, Pair, SiteDependency, StageRole, UnrenderedGap, release_digest};
 use hub_desired::sorted::aligned;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
@@ -33,7 +32,6 @@ pub use rerendering::is_unfinished;
 use roaring::RoaringBitmap;
 
 use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Publish};
-use crate::state::rollout::State;
 use crate::state::{Fleet, PairId};
 
 type Labels = BTreeMap<String, String>;
@@ -135,9 +133,7 @@ impl BundleUpdate {
             amendment.as_ref().is_some_and(Amendment::is_empty) && has_same_head(fleet, name, desired, release);
         // After a restore, listing a cluster again also shows that its content is back, and that it wants the bundle.
         let amendment = amendment.filter(|_| {
-            fleet.supports(Feature::GoalAmendments)
-                && (fleet.lost().is_empty()
-                    || desired.pairs(fleet, name).all(|(_, pair)| !fleet.lost().contains_key(&pair)))
+            (fleet.lost().is_empty() || desired.pairs(fleet, name).all(|(_, pair)| !fleet.lost().contains_key(&pair)))
                 && bundle.is_some_and(|bundle| bundle.assignments.discovered().is_empty())
         });
         let change = (!is_unchanged).then(|| {
@@ -154,8 +150,8 @@ impl BundleUpdate {
                 guard: desired.guard.clone(),
                 policy: policy(fleet, name, desired),
                 site_dependencies: desired.site_dependencies.clone(),
-                depends_on: depends_on(fleet, desired).to_vec(),
-                keeps_stuck_pods: keeps_stuck_pods(fleet, desired),
+                depends_on: desired.depends_on.clone(),
+                keeps_stuck_pods: desired.keeps_stuck_pods,
                 overrides: desired.overrides.clone(),
                 chart: String::new(),
                 other_charts: BTreeMap::new(),
@@ -166,7 +162,7 @@ impl BundleUpdate {
                 image_policies: BTreeSet::new(),
                 is_rerendering: false,
                 relabelled: Bits::default(),
-                replaces: if fleet.supports(Feature::Guarantees) { desired.replaces.clone() } else { Vec::new() },
+                replaces: desired.replaces.clone(),
             };
             (head, goal_parts(name, &pairs))
         });
@@ -175,8 +171,8 @@ impl BundleUpdate {
 
     /// Names the chart that the goal was rendered from. That alone is no change.
     #[must_use]
-    pub fn with_chart(mut self, fleet: &Fleet, chart: Option<&str>) -> Self {
-        if let Some((head, _)) = self.change.as_mut().filter(|_| fleet.supports(Feature::AppliedVersions)) {
+    pub fn with_chart(mut self, chart: Option<&str>) -> Self {
+        if let Some((head, _)) = &mut self.change {
             head.chart = chart.unwrap_or_default().to_owned();
         }
         self
@@ -184,8 +180,8 @@ impl BundleUpdate {
 
     /// Names the charts that overrides have chosen, by variant.
     #[must_use]
-    pub fn with_other_charts(mut self, fleet: &Fleet, charts: BTreeMap<Digest, String>) -> Self {
-        if let Some((head, _)) = self.change.as_mut().filter(|_| fleet.supports(Feature::ChartOverrides)) {
+    pub fn with_other_charts(mut self, charts: BTreeMap<Digest, String>) -> Self {
+        if let Some((head, _)) = &mut self.change {
             head.other_charts = charts;
         }
         self
@@ -193,9 +189,9 @@ impl BundleUpdate {
 
     /// Says whether the goal's late values are all checked. That alone is no change.
     #[must_use]
-    pub fn with_late_checks(mut self, fleet: &Fleet, has_late_checks: bool) -> Self {
+    pub fn with_late_checks(mut self, has_late_checks: bool) -> Self {
         if let Some((head, _)) = &mut self.change {
-            head.has_late_checks = has_late_checks && fleet.supports(Feature::LateChecks);
+            head.has_late_checks = has_late_checks;
         }
         self
     }
@@ -211,20 +207,7 @@ impl BundleUpdate {
                 published.is_some_and(|old| !old.is_withheld() && part.pairs.get(*index as usize) != Some(&old))
             })
         };
-        if !parts.iter().any(replaces_pair) {
-            return self;
-        }
-        let is_stopped = fleet.delivery().is_rejected(bundle, bundle.goals.latest_goal())
-            || bundle
-                .rollout
-                .as_ref()
-                .is_some_and(|rollout| matches!(rollout.state, State::Failed(_) | State::Paused(_)));
-        if fleet.supports(Feature::Decisions) {
-            head.is_rerendering = true;
-        } else if is_stopped {
-            // Older replicas would take it for a fix. The source is published again when the level rises.
-            self.change = None;
-        }
+        head.is_rerendering |= parts.iter().any(replaces_pair);
         self
     }
 
@@ -325,7 +308,7 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
         .collect();
     let source = fleet.sources().get(&head.source).filter(|source| fleet.is_published(source));
     let known = source.and_then(|source| source.head.as_ref());
-    let gap = head.gap.clone().filter(|_| fleet.supports(Feature::Rollouts));
+    let gap = head.gap.clone();
     let same_head = known.is_some_and(|known| {
         known.commit == head.commit
             && known.catalog == head.catalog
@@ -435,21 +418,13 @@ fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<Roll
         // Its first deployment is known only at the promotion.
         (Some(StageRole::After(_)), policy) => return Some(policy.unwrap_or_else(single_wave)),
         (Some(StageRole::First), policy) => policy.unwrap_or_else(single_wave),
-        (None, policy) => policy.filter(|policy| fleet.supports(Feature::Rollouts) && !policy.is_all_at_once())?,
+        (None, policy) => policy.filter(|policy| !policy.is_all_at_once())?,
     };
     let is_deployed = fleet.bundles().get(name).is_some_and(|bundle| !bundle.assigned().is_empty());
     if is_deployed || !policy.has_built_in_waves() {
         return Some(policy);
     }
     Some(Arc::new(Arc::unwrap_or_clone(policy).without_soak()))
-}
-
-fn depends_on<'a>(fleet: &Fleet, desired: &'a DesiredBundle) -> &'a [String] {
-    if fleet.supports(Feature::Applications) { &desired.depends_on } else { &[] }
-}
-
-fn keeps_stuck_pods(fleet: &Fleet, desired: &DesiredBundle) -> bool {
-    desired.keeps_stuck_pods && fleet.supports(Feature::Applications)
 }
 
 /// Says for which new labels the goals were computed, also if those have changed nothing.
@@ -478,15 +453,14 @@ fn confirm_relabels(fleet: &Fleet, head: &Head<BundleUpdate>, heads: &mut Vec<Bu
 /// The head for a change to only those settings that need no rollout.
 fn new_settings(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<BundleHead> {
     let bundle = fleet.bundles().get(name)?;
-    let (depends_on, keeps_stuck_pods) = (depends_on(fleet, desired), keeps_stuck_pods(fleet, desired));
-    (bundle.declaration.depends_on() != depends_on
-        || bundle.declaration.keeps_stuck_pods() != keeps_stuck_pods
+    (bundle.declaration.depends_on() != desired.depends_on
+        || bundle.declaration.keeps_stuck_pods() != desired.keeps_stuck_pods
         || bundle.declaration.overrides().head != desired.overrides)
         .then(|| BundleHead {
             overrides: desired.overrides.clone(),
             bundle: name.to_owned(),
-            depends_on: depends_on.to_vec(),
-            keeps_stuck_pods,
+            depends_on: desired.depends_on.clone(),
+            keeps_stuck_pods: desired.keeps_stuck_pods,
             is_settings_only: true,
             ..BundleHead::default()
         })

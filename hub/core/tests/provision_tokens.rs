@@ -5,7 +5,6 @@ use hub_core::limits;
 use hub_core::provision::{Decision, Request, decide};
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, ProvisionToken, Token};
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::spec::EnrollGrant;
 use proto_model::Digest;
 use serde_json::json;
@@ -26,7 +25,6 @@ fn request(manager: &str, object: &str, uid: &str) -> Request {
 impl Hub {
     fn new() -> Self {
         let mut hub = Self { fleet: Fleet::new("h"), now: 0 };
-        hub.apply(Command::Level(Feature::Provisioning.level())).unwrap();
         for manager in ["m1", "m2"] {
             let token = hub.token(manager);
             hub.apply(Command::Token(token.clone())).unwrap();
@@ -100,8 +98,6 @@ fn grant_limits_names_namespaces_and_labels() {
     let labels = json!({"tier": "store", "region": "eu-1", "drover.dev/enrolled-by": "m1"});
     assert_eq!(json!(hub.fleet.clusters()["shop-1"].labels()), labels);
     assert_eq!(hub.fleet.audit().iter().map(|entry| entry.actor.as_str()).collect::<Vec<_>>(), ["cluster:m1"]);
-    hub.fleet.edit_for_test().level = Feature::Provisioning.level() - 1;
-    hub.refuses(&request("m1", "a/shop-2", "u2"), "upgrade all replicas");
 }
 
 #[test]

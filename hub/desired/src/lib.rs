@@ -16,7 +16,7 @@
 //!
 //! # Other modules
 //!
-//! - [`feature`] lists what older replicas and spokes lack.
+//! - [`feature`] lists what older spokes lack.
 //! - [`waves`] divides clusters by a rollout policy, and [`removals`] finds what a change deletes. The planner follows
 //!   these rules, and `drover lint` and `drover plan` predict it with them.
 //! - [`object_images`] finds the images that a rendered object names.

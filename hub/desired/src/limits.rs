@@ -97,8 +97,6 @@ pub const GUARD_FLOOR_OBJECTS: u64 = 5;
 /// Longest name of a single-sign-on user or group.
 pub const USER_NAME_BYTES_MAX: usize = 256;
 pub const ROLE_BINDINGS_MAX: usize = 5_000;
-/// The limit below fleet level 12.
-pub const ROLE_BINDINGS_BEFORE_UPGRADE_MAX: usize = 1_000;
 /// Largest spec of a role binding, as JSON.
 pub const ROLE_BINDING_BYTES_MAX: usize = 16 * 1024;
 /// Freezes in Git. Operators can start as many again.
@@ -137,8 +135,6 @@ pub const REGISTRY_POLLS_PER_HOST_MAX: usize = 4;
 pub const IMAGE_WRITERS_MAX: usize = 4;
 
 pub const RECEIVERS_MAX: usize = 2_000;
-/// The limit below fleet level 12.
-pub const RECEIVERS_BEFORE_UPGRADE_MAX: usize = 64;
 pub const NOTIFICATIONS_PER_SOURCE_MAX: usize = 32;
 /// Entries in the `bundles` or `sources` of one Notification.
 pub const NOTIFICATION_FILTERS_MAX: usize = 200;
@@ -164,8 +160,6 @@ pub const KUSTOMIZE_CHARTS_MAX: usize = 64;
 pub const CREDENTIAL_BYTES_MAX: usize = 64 * 1024;
 /// Sources in addition to the root source.
 pub const SOURCES_MAX: usize = 1_000;
-/// The limit below fleet level 12.
-pub const SOURCES_BEFORE_UPGRADE_MAX: usize = 100;
 /// Keys that may sign the commits of one source.
 pub const SIGNERS_PER_SOURCE_MAX: usize = 100;
 /// Namespace patterns, or custom kinds, that one source may list.

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::image_polling::Scheduler;
 use hub_desired::image_updates::check;
 use hub_desired::source::catalog::spec::May;
@@ -27,7 +26,6 @@ fn parse(spec: &str, may: Option<&May>) -> Parsed {
 
 #[test]
 fn validates_the_url_and_the_rule() {
-    assert_eq!(parse(WEB, None).catalog.features_above(8), [Feature::ChartUpdates]);
     for (url, fields, message) in [
         ("https://c.example/projects/a%2Fb/Helm", "chart: web, semver: 1.x", ""),
         ("oci://r.example:5000/charts/", "chart: web, semver: 1.x, pattern: rc", ""),

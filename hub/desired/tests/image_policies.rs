@@ -23,7 +23,6 @@ fn parse(spec: &str, may: Option<&May>, last: Option<&Catalog>) -> Parsed {
 fn spec(fields: &str) -> ImagePolicySpec {
     let parsed = parse(&format!("repository: ghcr.io/acme/web, {fields}"), None, None);
     assert_eq!(parsed.defects, [], "{fields}");
-    assert!(!parsed.catalog.features_above(6).is_empty());
     Catalog::decode(&parsed.catalog.encode()).unwrap().image_policies["web"].spec.clone()
 }
 
@@ -132,7 +131,7 @@ fn invalid_policy_is_reported_and_stops() {
     ] {
         let Parsed { catalog, defects } = parse(&format!("repository: nginx, {fields}"), None, Some(&last));
         assert!(defects.len() == 1 && defects[0].message.contains(message), "{fields}: {defects:?}");
-        assert!(catalog.image_policies.is_empty() && catalog.features_above(6).is_empty());
+        assert!(catalog.image_policies.is_empty());
     }
 }
 

@@ -194,9 +194,6 @@ impl<M: Machine, N: Network> Campaign<'_, M, N> {
     }
 
     /// Asks the other voters. Once `is_overdue`, a leader that answers but sends no heartbeats is still replaced.
-    ///
-    /// A replica of a release without pre-vote cannot say how it would vote. It counts as a supporter only when
-    /// `is_overdue`, by when its own, longer lease has expired.
     async fn pre_vote(&self, state: &VoterState, is_overdue: bool) -> Outcome {
         let deadline = tokio::time::Instant::now() + self.voter.timing.answer;
         let mut replies = self.voter.ask(self.links, state, |_| true);
@@ -205,11 +202,9 @@ impl<M: Machine, N: Network> Campaign<'_, M, N> {
         let mut awaited_leader = state.leader().filter(|id| !is_overdue && is_asked(id));
         while awaited_leader.is_some() || !state.is_quorum(&supporters) {
             let Ok(Some(Ok((id, reply)))) = timeout_at(deadline, replies.join_next()).await else { break };
-            let is_leader = awaited_leader.take_if(|leader| *leader == id).is_some();
+            awaited_leader.take_if(|leader| *leader == id);
             match reply {
                 Ok(Reply::Leading) if !is_overdue => return Outcome::LeaderAlive,
-                Err(SendError::Unsupported) if is_leader => return Outcome::LeaderAlive,
-                Err(SendError::Unsupported) if is_overdue => supporters.extend([id]),
                 Ok(Reply::Granted) => supporters.extend([id]),
                 _ => {}
             }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::limits;
 use crate::members::ChangeError;
 use crate::message::PeerRequest;
-use crate::network::{Lane, Links, Network, SendError};
+use crate::network::{Lane, Links, Network};
 
 /// Asks each of these replicas, and yields the ids of those that answer.
 type Probe = Box<dyn Fn(BTreeMap<u64, BasicNode>) -> JoinSet<Option<u64>> + Send + Sync>;
@@ -33,9 +33,7 @@ impl MajorityCheck {
             for (id, node) in nodes.into_iter().filter(|(id, _)| !links.acknowledged.has_lost_entries(*id)) {
                 // A pre-vote changes nothing, and is answered only by the replica with that id, if its disk works.
                 let (link, request) = (links.to(id, &node), PeerRequest::PreVote { from: own_id, last: None });
-                answers.spawn(async move {
-                    matches!(link.call(Lane::Votes, request).await, Ok(_) | Err(SendError::Unsupported)).then_some(id)
-                });
+                answers.spawn(async move { link.call(Lane::Votes, request).await.is_ok().then_some(id) });
             }
             answers
         };

@@ -49,7 +49,7 @@ enum Head {
     Vote {
         vote: VoteRecord,
         last: Option<LogIdRecord>,
-        /// The vote of the leader that has asked for this election. Releases before 0.6.0 ignore it.
+        /// The vote of the leader that has asked for this election.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transfer_from: Option<VoteRecord>,
     },
@@ -61,7 +61,6 @@ enum Head {
         offset: u64,
         done: bool,
     },
-    /// Older releases reject this and `Transfer` as malformed, and never see the replies to them.
     PreVote {
         from: u64,
         last: Option<LogIdRecord>,

@@ -40,9 +40,6 @@ pub enum SendError {
     Unreachable(String),
     #[error("this replica was removed from the hub")]
     Removed,
-    /// The peer is running, but [`Raft::handle`](crate::Raft::handle) rejected the message: its release does not know it.
-    #[error("the replica does not support this Raft message")]
-    Unsupported,
 }
 
 /// Delivers messages to other replicas, which pass them to [`Raft::handle`](crate::Raft::handle).

@@ -1,15 +1,13 @@
 //! Transfers leadership before a planned stop (Ongaro, "Consensus: Bridging Theory and Practice", 3.10).
 //!
 //! This module chooses a follower with a complete log, and openraft has it start an election for which the voters waive
-//! their leases. Releases before 0.6.0 neither ask for that nor grant it. Their elections have the leader's vote, which
-//! makes a majority of up to three voters, and otherwise succeed once the leases have expired.
+//! their leases.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
-use openraft::type_config::TypeConfigExt as _;
 use proto_model::limits;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -17,7 +15,7 @@ use crate::election::{Voter, VoterState};
 use crate::machine::Machine;
 use crate::message::Reply;
 use crate::network::{Links, Network};
-use crate::types::{Fatal, Metrics, Types, Vote};
+use crate::types::{Fatal, Metrics, Vote};
 
 /// Makes another voter the leader, if this replica leads. The caller stops proposals first and limits the time.
 pub(crate) async fn hand_over<M: Machine, N: Network>(voter: &Voter<M>, links: &Links<N>) -> Result<(), Fatal> {
@@ -25,8 +23,6 @@ pub(crate) async fn hand_over<M: Machine, N: Network>(voter: &Voter<M>, links: &
     if !state.is_leader || state.membership.voter_ids().all(|id| id == voter.id) {
         return Ok(());
     }
-    // For one lease after its own election, a leader refuses to vote for a follower of an older release.
-    Types::sleep_until(state.renewed + voter.timing.lease).await;
     let (mut metrics, mut asked) = (voter.raft.metrics(), BTreeSet::new());
     let lag_limit = Instant::now() + voter.timing.answer;
     while Instant::now() < lag_limit {

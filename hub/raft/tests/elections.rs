@@ -178,10 +178,10 @@ async fn a_transfer_passes_over_followers_that_cannot_lead() {
     let hub = Hub::of(5, Options::default()).await;
     let (leader, _) = leadership(&hub).await;
     hub.agreed().await;
-    let [unreachable, leaving, old, healthy] = followers(&hub, leader)[..] else { panic!("four followers") };
+    let [unreachable, leaving, stopped, healthy] = followers(&hub, leader)[..] else { panic!("four followers") };
     hub.cut(unreachable, true);
     assert_eq!(hub.replica(leaving).hand_over().await, None);
-    hub.network().old.insert(old);
+    hub.stop(stopped).await;
     assert_eq!(hub.replica(leader).hand_over().await, Some(healthy));
 }
 
@@ -190,25 +190,10 @@ async fn a_leader_without_a_successor_keeps_leading() {
     for count in [1, 3] {
         let hub = Hub::of(count, Options::default()).await;
         let (leader, term) = leadership(&hub).await;
-        hub.network().old.extend(followers(&hub, leader));
+        for follower in followers(&hub, leader) {
+            assert_eq!(hub.replica(follower).hand_over().await, None);
+        }
         assert_eq!(hub.replica(leader).hand_over().await, None);
         assert_eq!(leadership(&hub).await, (leader, term));
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_is_elected_by_one_that_has_no_pre_vote() {
-    let hub = Hub::of(3, Options::default()).await;
-    let (leader, term) = leadership(&hub).await;
-    hub.agreed().await;
-    let [new, old] = followers(&hub, leader)[..] else { panic!("two followers") };
-    hub.network().old.extend([leader, old]);
-    hub.network().silent.insert(leader);
-    wait_for_pre_votes(&hub, new, 4).await;
-    hub.network().silent.clear();
-    assert_eq!(leadership(&hub).await, (leader, term), "an old leader that answers is alive");
-
-    hub.agreed().await;
-    hub.stop(leader).await;
-    assert_eq!(leadership(&hub).await.0, new);
 }

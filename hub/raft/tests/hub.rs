@@ -35,8 +35,6 @@ pub(crate) struct NetworkState {
     pub(crate) silent: BTreeSet<u64>,
     /// The delay of every response.
     pub(crate) latency: Duration,
-    /// Replicas that neither send nor understand pre-votes and transfers.
-    pub(crate) old: BTreeSet<u64>,
     /// The number of pre-vote requests that each replica has sent.
     pub(crate) pre_votes: BTreeMap<u64, usize>,
 }
@@ -54,14 +52,11 @@ impl Network for Endpoint {
         while lane == Lane::Log && self.network.0.lock().unwrap().silent.contains(&self.id) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let is_new = is(b"PreVote") || is(b"Transfer");
-        let (target, is_cut, is_response_cut, is_unsupported) = {
+        let (target, is_cut, is_response_cut) = {
             let mut ends = self.network.0.lock().unwrap();
             *ends.pre_votes.entry(self.id).or_default() += usize::from(is(b"PreVote"));
             let is_cut = |from, to| ends.cut.contains(&(from, to));
-            let is_unsent = is_new && ends.old.contains(&self.id);
-            let is_unsupported = is_new && ends.old.contains(&to);
-            (ends.replicas.get(&to).cloned(), is_unsent || is_cut(self.id, to), is_cut(to, self.id), is_unsupported)
+            (ends.replicas.get(&to).cloned(), is_cut(self.id, to), is_cut(to, self.id))
         };
         let Some(target) = target.filter(|_| address != NOWHERE) else {
             return Err(SendError::Unreachable(format!("{address} is down")));
@@ -71,9 +66,6 @@ impl Network for Endpoint {
         }
         if target.was_removed(self.id) {
             return Err(SendError::Removed);
-        }
-        if is_unsupported {
-            return Err(SendError::Unsupported);
         }
         let response = target.handle(self.id, &message).await.expect("a valid message");
         let latency = self.network.0.lock().unwrap().latency;

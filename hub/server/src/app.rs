@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use futures::future::select_all;
-use hub_core::state::Fleet;
 use hub_git::Fetcher;
 use hub_listener::raise_file_limit;
 use hub_raft::Options;
@@ -22,7 +21,7 @@ use proto_wire::control::control_server::ControlServer;
 use proto_wire::enroll::enroll_server::EnrollServer;
 use proto_wire::enroll::provision_service_server::ProvisionServiceServer;
 use proto_wire::peer::admission_server::AdmissionServer;
-use proto_wire::peer::peer_server::PeerServer;
+use proto_wire::peer::peer_v2_server::PeerV2Server;
 use proto_wire::status::status_service_server::StatusServiceServer;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -34,7 +33,7 @@ use tracing::{info, warn};
 
 use crate::api::status::{FleetQueries, HistoryQueries, ObjectQueries, RolloutQueries, StatusService};
 use crate::api::web::{WebBackend, WebListener, WebServer};
-use crate::api::{self, ControlService, EnrollService, LiveDiffs, PeerService, SyncService, WebhookServer, auth};
+use crate::api::{self, ControlService, EnrollService, PeerService, SyncService, WebhookServer, auth};
 use crate::args::{Peers, Run};
 use crate::bootstrap::{Inviter, SharedSecret};
 use crate::identity::{Identity, hosts};
@@ -198,11 +197,11 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let web = listen_web(&dir, &args, &identity).await?;
     let address = listener.local_addr()?;
     let addresses = advertised(&identity.hub.advertise, address);
-    let fleet = FleetMachine::new(Fleet::new(&identity.hub.hub_id));
+    let fleet = FleetMachine::initial(&identity.hub.hub_id);
     let peers = PeerConnections::new(identity.authorities());
     let options = Options { timeouts: args.timeouts.into(), ..Options::default() };
     let raft = Raft::open(&dir.raft(), fleet, peers.clone(), options).await?;
-    sources::check_root(LogReader::new(&raft).state().fleet(), &args)?;
+    sources::check_root(raft.applied().borrow().machine.converted()?, &args)?;
     let bodies = Arc::new(BodyCache::new(Arc::new(store)).with_grace(Duration::from_secs(args.body_grace_secs)));
     let status = Arc::new(StatusStore::new(Arc::clone(&bodies)).with_log(LogReader::new(&raft)));
     let replicas = Replicas::new(raft.clone(), peers, addresses, args.peers.peer_address.clone(), Arc::clone(&status));
@@ -238,8 +237,6 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         websocket: websocket.as_ref().map(|listener| listener.socket.local_addr()).transpose()?,
     };
     let leader = spawn(leader_loop.run());
-    // A sole voter already leads, and must not refuse its first requests for a level that it is about to raise.
-    hub.membership().raise_level().await;
     let (trust, renewal) = Trust::follow(hub.identity.authorities(), hosts(&hub.identity.hub.advertise)?)?;
     let (routes, metrics) = (hub.routes(&services, &args, web.as_ref())?, Arc::clone(&hub.metrics));
     let web = hub.serve_web(web, routes.clone()).await?;
@@ -469,9 +466,7 @@ impl Hub {
         let Self { auth, status, indexer, bodies, replicas, stop, .. } = self.clone();
         let details = api::status::DetailQueries::new(auth, status, indexer, bodies, replicas, stop);
         let Self { identity, replicas, bodies, status, leader, .. } = self.clone();
-        let diffs = LiveDiffs::new(spokes.clone());
-        let (reads, triggers) = ((diffs.clone(), details.clone()), services.sources.triggers());
-        let control = ControlService::new(identity, bodies, status, replicas, leader, reads, triggers);
+        let control = ControlService::new(identity, bodies, status, replicas, leader, services.sources.triggers());
         let Self { replicas, bodies, leader, .. } = self.clone();
         let Services { sources, body_sync, status_sync, .. } = services.clone();
         let syncs = (body_sync, status_sync, self.history_sync());
@@ -488,7 +483,7 @@ impl Hub {
             history: HistoryQueries::new(self.history.clone()),
             changes: api::status::ChangeQueries::new(self.bodies.clone(), self.status.clone()),
             details,
-            diffs,
+            diffs: api::status::LiveDiffs { spokes: spokes.clone() },
             objects: ObjectQueries::new(spokes.clone()),
             plans: api::status::LivePlans { spokes: spokes.clone(), bodies: self.bodies.clone() },
             logs: api::status::LogQueries::new(spokes.clone(), self.leader.clone(), self.stop.clone()),
@@ -501,7 +496,7 @@ impl Hub {
             .context("build the gRPC reflection service")?;
         let control = ControlServer::new(control).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX);
         let status = StatusServiceServer::new(status).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX);
-        let peer = PeerServer::new(peer)
+        let peer = PeerV2Server::new(peer)
             .max_decoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX);
         let Self { identity, replicas, bodies, leader, .. } = self.clone();

@@ -13,11 +13,11 @@ use proto_model::query::{Answer, Capabilities, Query, Question};
 use proto_model::{GroupKind, Identity};
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command as Operator;
-use proto_wire::control::{
-    ApproveDeletions, ApproveRewind, DiffRequest, ExplainRequest, ReplaceCluster, RevokeCluster, StatusRequest,
-};
+use proto_wire::control::{ApproveDeletions, ApproveRewind, ReplaceCluster, RevokeCluster};
 use proto_wire::enroll::RenewRequest;
 use proto_wire::enroll::enroll_client::EnrollClient;
+use proto_wire::status::status_service_client::StatusServiceClient;
+use proto_wire::status::{FleetStatus, GetClusterRequest, GetLiveDiffRequest, GetSummaryRequest, HoldKind, SyncState};
 use rcgen::KeyPair;
 use tonic::Code;
 
@@ -44,13 +44,14 @@ async fn world() -> World {
     World::start(&[("drover.yaml", CLUSTERS), ("web/web.yaml", &web)]).await
 }
 
-fn is_settled(status: &proto_wire::control::StatusResponse, commit: &str) -> bool {
+fn is_settled(status: &FleetStatus, commit: &str) -> bool {
     status.clusters.iter().any(|cluster| {
         cluster.connected
-            && cluster
-                .bundles
-                .iter()
-                .any(|bundle| bundle.commit == commit && bundle.sync == "Applied" && bundle.health == "Healthy")
+            && cluster.deployments.iter().any(|bundle| {
+                bundle.newest_commit == commit
+                    && bundle.sync() == SyncState::Applied
+                    && bundle.health() == proto_wire::status::Health::Healthy
+            })
     })
 }
 
@@ -91,8 +92,8 @@ async fn each_service_requires_its_own_certificate() {
     let mut spoke = world.spoke("a").await;
     let key = spoke.key.serialize_pem();
     let status = |identity: Option<(&str, &str)>| {
-        let mut client = ControlClient::new(world.channel(identity));
-        async move { client.status(StatusRequest::default()).await.map_err(|error| error.code()) }
+        let mut client = StatusServiceClient::new(world.channel(identity));
+        async move { client.get_summary(GetSummaryRequest::default()).await.map_err(|error| error.code()) }
     };
     assert_eq!(status(None).await.err(), Some(Code::Unauthenticated));
     let cluster = Some((spoke.certificate.as_str(), key.as_str()));
@@ -121,8 +122,9 @@ async fn viewer_can_read_but_not_execute() {
     let now = SystemTime::now();
     identity::operator(&world.hub_dir(), "eve", identity::Role::Viewer, &path, now).unwrap();
     let viewer: identity::Context = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
-    let mut client = ControlClient::new(world.channel(Some((&viewer.certificate, &viewer.key))));
-    assert!(client.status(StatusRequest::default()).await.is_ok());
+    let channel = world.channel(Some((&viewer.certificate, &viewer.key)));
+    assert!(StatusServiceClient::new(channel.clone()).get_summary(GetSummaryRequest::default()).await.is_ok());
+    let mut client = ControlClient::new(channel);
     let request = proto_wire::control::ExecuteRequest {
         request_id: "r".into(),
         command: Some(Operator::RevokeCluster(RevokeCluster { cluster: "a".into() })),
@@ -220,7 +222,7 @@ async fn newer_stream_displaces_older_and_stale_token_is_quarantined() {
         report.drifted = true;
         second.send(&ToHub::Report(report.clone())).await;
     }
-    world.status_until(|status| status.clusters[0].bundles.iter().any(|bundle| bundle.drifted)).await;
+    world.status_until(|status| status.clusters[0].deployments.iter().any(|bundle| bundle.drifted)).await;
 
     spoke.session_token = old;
     let mut clone = spoke.connect(&world).await.unwrap();
@@ -243,14 +245,14 @@ async fn an_emptied_repository_is_held_until_it_is_approved() {
 
     let bundle_gone = CLUSTERS.split("---").next().unwrap();
     world.commit(&[("drover.yaml", bundle_gone), ("web/web.yaml", "")]);
-    let held = |status: &proto_wire::control::StatusResponse| {
-        let bundle = status.clusters[0].bundles.first();
-        bundle.and_then(|one| one.hold.as_ref()).is_some_and(|hold| hold.kind == "guard")
+    let held = |status: &FleetStatus| {
+        let bundle = status.clusters[0].deployments.first();
+        bundle.and_then(|one| one.hold.as_ref()).is_some_and(|hold| hold.kind() == HoldKind::Guard)
     };
     world.status_until(held).await;
-    let request = ExplainRequest { cluster: "a".into(), ..Default::default() };
-    let explained = world.admin().explain(request).await.unwrap().into_inner();
-    let hold = explained.cluster.unwrap().bundles[0].hold.clone().unwrap();
+    let request = GetClusterRequest { cluster: "a".into(), ..Default::default() };
+    let explained = world.reader().get_cluster(request).await.unwrap().into_inner();
+    let hold = explained.cluster.unwrap().deployments[0].hold.clone().unwrap();
     assert_eq!(hold.objects, ["ConfigMap shop/web"]);
 
     let approve = |id: &'static str, goal: &'static [u8]| {
@@ -260,7 +262,7 @@ async fn an_emptied_repository_is_held_until_it_is_approved() {
     assert_eq!(approve("1", b"other").await.unwrap_err().code(), Code::FailedPrecondition);
     let done = approve("2", b"").await.unwrap();
     spoke.follow(&mut stream, |spoke| spoke.entries.is_empty()).await;
-    world.status_until(|status| status.clusters[0].bundles.is_empty()).await;
+    world.status_until(|status| status.clusters[0].deployments.is_empty()).await;
     assert_eq!(approve("2", b"").await.unwrap().message, done.message, "done once");
 }
 
@@ -268,8 +270,8 @@ async fn an_emptied_repository_is_held_until_it_is_approved() {
 async fn concurrent_diffs_share_one_spoke_request() {
     let world = world().await;
     let diff = |cluster: &'static str, bundle: &'static str| {
-        let mut admin = world.admin();
-        async move { admin.diff(DiffRequest { cluster: cluster.into(), bundle: bundle.into() }).await }
+        let mut reader = world.reader();
+        async move { reader.get_live_diff(GetLiveDiffRequest { cluster: cluster.into(), bundle: bundle.into() }).await }
     };
     assert_eq!(diff("b", "main/web").await.unwrap_err().code(), Code::NotFound);
     let mut spoke = world.spoke("a").await;
@@ -294,8 +296,8 @@ async fn concurrent_diffs_share_one_spoke_request() {
     let (first, second) = tokio::join!(diff("a", "main/web"), answers);
     let first = first.unwrap().into_inner();
     assert_eq!(first, second);
-    assert_eq!((first.same, first.objects[0].object.as_str()), (2, "ConfigMap shop/web"));
-    assert_eq!((first.objects[0].fields[0].live.as_deref(), first.objects[0].fields_more), (Some("\"x\""), 3));
+    assert_eq!((first.in_sync, first.objects[0].object.as_str()), (2, "ConfigMap shop/web"));
+    assert_eq!((first.objects[0].fields[0].live.as_deref(), first.objects[0].fields_omitted), (Some("\"x\""), 3));
 
     let refuses = async {
         let ToSpoke::Query { id, .. } = stream.next().await else { panic!("expected a diff request") };
@@ -386,7 +388,7 @@ async fn a_bad_commit_never_replaces_a_good_one() {
     let status = world.status_until(|status| status.sources[0].commit == bad).await;
     let defect = &status.sources[0].defects[0];
     assert_eq!((defect.file.as_str(), defect.bundle.as_str()), ("web/web.yaml", "main/web"));
-    assert_eq!(status.clusters[0].bundles[0].sync, "Applied");
+    assert_eq!(status.clusters[0].deployments[0].sync(), SyncState::Applied);
     assert_eq!(status.clusters[0].generation, spoke.fence.generation);
 }
 
@@ -459,7 +461,7 @@ async fn stale_data_directory_stops_planning() {
     let mut stream = spoke.connect(&world).await.unwrap();
     assert!(stream.error().await.message().contains("drover-hub recover"));
     // Just after a restart, an absent spoke does not count as offline yet.
-    let hold = world.status().await.clusters[0].hold.clone();
+    let hold = world.status().await.clusters[0].hold.clone().unwrap_or_default().message;
     assert!(["", "the spoke is not connected"].contains(&&*hold), "quarantined: {hold}");
     let next = world.commit(&[("web/web.yaml", &config_map("web", "three"))]);
     world.status_until(|status| status.sources[0].commit == next).await;

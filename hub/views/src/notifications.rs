@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::state::Fleet;
 use hub_core::state::notifications::{Change, Message, Notify, Subject};
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::sanitize;
 use proto_model::Digest;
 
@@ -46,7 +45,7 @@ pub struct Scan<'a> {
 pub fn scan(scan: &Scan<'_>) -> Option<Notify> {
     let Scan { fleet, subscriptions, .. } = *scan;
     let state = fleet.notifications();
-    if !fleet.supports(Feature::Notifications) || fleet.recovery().is_some() {
+    if fleet.recovery().is_some() {
         return None;
     }
     if let Some(receiver) = state.queues.keys().find(|name| !subscriptions.receivers().contains_key(*name)) {

@@ -160,7 +160,7 @@ impl Simulation {
         let offline =
             scenario.clusters.iter().filter(|(_, site)| site.is_offline).map(|(name, _)| name.clone()).collect();
         let mut simulation = Self {
-            fleet: Fleet::at_level("simulation", hub_desired::feature::LEVEL),
+            fleet: Fleet::new("simulation"),
             queue: ProposalQueue::new(),
             status_source: SimulatedStatus { facts: scenario.facts.clone(), offline, inputs: PlannerInputs::default() },
             scenario,

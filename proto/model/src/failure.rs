@@ -1,4 +1,4 @@
-//! Why a cluster has failed a rollout, or does not pass it. From fleet level 12, the hub stores this with the rollout.
+//! Why a cluster has failed a rollout, or does not pass it. The hub stores this with the rollout.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -62,8 +62,6 @@ pub enum QueryKind {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
     pub kinds: Box<[QueryKind]>,
-    /// The spoke predates the `Query` message, and has a pair of messages for each kind.
-    pub is_legacy: bool,
 }
 
 impl Query {
@@ -104,6 +102,6 @@ impl Capabilities {
     /// Those of this build.
     #[must_use]
     pub fn all() -> Self {
-        Self { kinds: QueryKind::ALL.into(), is_legacy: false }
+        Self { kinds: QueryKind::ALL.into() }
     }
 }

@@ -9,7 +9,6 @@ pub mod chunk;
 pub mod compress;
 pub mod convert;
 pub mod event_csv;
-mod legacy_query;
 pub mod limits;
 pub mod partial;
 mod status_names;

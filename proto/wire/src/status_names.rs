@@ -70,20 +70,6 @@ impl WaveState {
     pub fn name(self) -> String {
         self.as_str_name().trim_start_matches("WAVE_STATE_").to_lowercase()
     }
-
-    /// The value of a wave's deprecated field `state`.
-    #[must_use]
-    pub fn deprecated_name(self) -> &'static str {
-        match self {
-            Self::Pending => "later",
-            Self::AwaitingApproval => "approval",
-            Self::Running => "under way",
-            Self::Soaking => "soaks",
-            Self::Paused | Self::Failed | Self::Aborted => "stopped",
-            Self::Done => "done",
-            Self::Unspecified => "unknown",
-        }
-    }
 }
 
 impl Severity {

@@ -12,7 +12,7 @@ use crate::convert::{
     WireError, at_most, decode_strict, digest, digest_bytes, read_holding, read_resume, write_holding, write_resume,
 };
 use crate::sync::spoke_message::Kind;
-use crate::{legacy_query, limits, sync as msg};
+use crate::{limits, sync as msg};
 
 /// Encodes a payload that is split into messages lazily. Fails if it exceeds the hub's size limit.
 pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, WireError> {
@@ -45,13 +45,7 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
         ToHub::Profile(profile) => (Blob::Profile, msg::Profile::from(&**profile).encode_to_vec().into()),
         ToHub::Report(report) => (Blob::Report, msg::Report::from(report).encode_to_vec().into()),
         ToHub::Renew(csr) => (Blob::Renew, Bytes::copy_from_slice(csr)),
-        ToHub::Answer { id, result } => {
-            let answer = write_answer(*id, result.as_ref());
-            match legacy_query::to_object_list(&answer) {
-                Some(list) => (Blob::ObjectList, list.encode_to_vec().into()),
-                None => (Blob::Answer, answer.encode_to_vec().into()),
-            }
-        }
+        ToHub::Answer { id, result } => (Blob::Answer, write_answer(*id, result.as_ref()).encode_to_vec().into()),
     };
     let (name, bytes_max) = blob.name_and_bytes_max();
     at_most(name, bytes.len(), bytes_max)?;
@@ -85,7 +79,6 @@ impl Reader {
             Kind::Report(chunk) => (Blob::Report, chunk),
             Kind::Renew(chunk) => (Blob::Renew, chunk),
             Kind::Answer(chunk) => (Blob::Answer, chunk),
-            Kind::ObjectList(chunk) => (Blob::ObjectList, chunk),
             single @ (Kind::Hello(_) | Kind::Ack(_) | Kind::Nack(_) | Kind::ClusterError(_)) => {
                 self.assembler.expect_idle()?;
                 return read_single(single).map(Some);
@@ -110,7 +103,6 @@ enum Blob {
     Report,
     Renew,
     Answer,
-    ObjectList,
 }
 
 impl Blob {
@@ -129,7 +121,6 @@ impl Blob {
             Self::Report => ("report", limits::SYNC_REPORT_BYTES_MAX),
             Self::Renew => ("renew", limits::SYNC_CERTIFICATE_BYTES_MAX),
             Self::Answer => ("answer", limits::SYNC_ANSWER_BYTES_MAX),
-            Self::ObjectList => ("object_list", limits::SYNC_OBJECT_LIST_BYTES_MAX),
         }
     }
 
@@ -146,7 +137,6 @@ impl Blob {
             Self::Report => |chunk| msg::SpokeMessage { kind: Some(Kind::Report(chunk)) },
             Self::Renew => |chunk| msg::SpokeMessage { kind: Some(Kind::Renew(chunk)) },
             Self::Answer => |chunk| msg::SpokeMessage { kind: Some(Kind::Answer(chunk)) },
-            Self::ObjectList => |chunk| msg::SpokeMessage { kind: Some(Kind::ObjectList(chunk)) },
         }
     }
 }
@@ -191,14 +181,13 @@ fn read_blob(blob: Blob, name: &'static str, bytes: Bytes) -> Result<ToHub, Wire
         Blob::Profile => ToHub::Profile(Box::new(decode_strict::<msg::Profile>(name, bytes)?.try_into()?)),
         Blob::Report => ToHub::Report(Report::try_from(decode_strict::<msg::Report>(name, bytes)?)?),
         Blob::Answer => answer(decode_strict(name, bytes)?)?,
-        Blob::ObjectList => answer(legacy_query::from_object_list(decode_strict(name, bytes)?))?,
         Blob::Renew if bytes.is_empty() => return Err(WireError::Missing(name)),
         Blob::Renew => ToHub::Renew(bytes.into()),
     })
 }
 
 fn answer(answer: msg::Answer) -> Result<ToHub, WireError> {
-    Ok(ToHub::Answer { id: answer.id & !legacy_query::OBJECT_LIST_BIT, result: read_answer(answer)? })
+    Ok(ToHub::Answer { id: answer.id, result: read_answer(answer)? })
 }
 
 fn read_digests(field: &'static str, list: &[Bytes]) -> Result<Vec<Digest>, WireError> {

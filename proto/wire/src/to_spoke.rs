@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use proto_model::delta::{BodyPart, Delta, ToSpoke, VariantPart};
-use proto_model::query::{Capabilities, Query};
+use proto_model::query::Query;
 use proto_model::resume::PartialPart;
 
 use crate::chunk::{Assembler, Encoded};
@@ -13,7 +13,7 @@ use crate::convert::{
     WireError, at_most, decode_strict, read_receipts, read_suspensions, required, write_receipts, write_suspensions,
 };
 use crate::sync::hub_message::Kind;
-use crate::{legacy_query, limits, sync as msg};
+use crate::{limits, sync as msg};
 
 /// Encodes a payload once for many spokes; clones share the bytes. Fails if it exceeds the spoke's size limit.
 pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, WireError> {
@@ -33,7 +33,7 @@ pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, Wire
         ToSpoke::ResumeRequest => return Ok(single(Kind::ResumeRequest(msg::ResumeRequest {}))),
         ToSpoke::ReceiptRequest => return Ok(single(Kind::ReceiptRequest(msg::ReceiptRequest {}))),
         ToSpoke::Refused(refusal) => return Ok(single(Kind::Refused((*refusal).into()))),
-        ToSpoke::Query { id, query } => return encode_query(*id, query, &Capabilities::all()),
+        ToSpoke::Query { id, query } => return encode_query(*id, query),
         ToSpoke::UnknownQuery { id } => return Ok(single(Kind::Query(msg::Query { id: *id, ..Default::default() }))),
         ToSpoke::Delta(delta) => (msg::Delta::from(delta).encode_to_vec().into(), Blob::Delta),
         ToSpoke::Variant(part) => (msg::VariantPart::from(part).encode_to_vec().into(), Blob::Variant),
@@ -55,15 +55,14 @@ pub fn encode(payload: &ToSpoke) -> Result<Vec<msg::HubMessage>, WireError> {
     Ok(encode_shared(payload)?.messages().collect())
 }
 
-/// Encodes a query in the form that the spoke knows.
-pub fn encode_query(id: u64, query: &Query, spoke: &Capabilities) -> Result<Encoded<msg::HubMessage>, WireError> {
+/// Like [`encode_shared`], without a copy of the query.
+pub fn encode_query(id: u64, query: &Query) -> Result<Encoded<msg::HubMessage>, WireError> {
     let query = write_query(id, query);
     if matches!(query.question, Some(msg::query::Question::DryRun(_) | msg::query::Question::Prepull(_))) {
         at_most("query", query.encoded_len(), Blob::Query.bytes_max())?;
         return Ok(Encoded::blob(Blob::Query.wrap(), query.encode_to_vec().into()));
     }
-    let kind = if spoke.is_legacy { legacy_query::to_request(query) } else { Some(Kind::Query(query)) };
-    let kind = kind.ok_or(WireError::UnknownField("query"))?;
+    let kind = Kind::Query(query);
     at_most("query", kind.encoded_len(), limits::SYNC_MESSAGE_BYTES_MAX)?;
     Ok(single(kind))
 }
@@ -109,10 +108,6 @@ impl Reader {
             Kind::Refused(refused) => return Ok(Some(FromHub::Payload(ToSpoke::Refused(refused.try_into()?)))),
             Kind::Move(to) => return Ok(Some(FromHub::Move(to.addresses))),
             Kind::Query(query) => return self.between_blobs(query_or_unknown(query)),
-            Kind::Ask(ask) => return self.between_blobs(query_or_unknown(legacy_query::from_ask(ask))),
-            Kind::ObjectQuery(list) => {
-                return self.between_blobs(query_or_unknown(legacy_query::from_object_query(list)));
-            }
             Kind::Welcome(welcome) => return self.between_blobs(read_welcome(welcome)?),
             Kind::RolloutNotice(notice) => return self.between_blobs(ToSpoke::RolloutNotice(notice.try_into()?)),
             Kind::ResumeRequest(_) => return self.between_blobs(ToSpoke::ResumeRequest),

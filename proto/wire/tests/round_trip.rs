@@ -164,9 +164,8 @@ fn suspensions() -> impl Strategy<Value = Suspensions> {
 }
 
 fn capabilities() -> impl Strategy<Value = Capabilities> {
-    let legacy = |kinds: &[QueryKind]| Capabilities { kinds: kinds.into(), is_legacy: true };
-    let (diff, both) = (legacy(&[QueryKind::Diff]), legacy(&[QueryKind::Diff, QueryKind::Objects]));
-    prop::sample::select(vec![Capabilities::default(), diff, both, Capabilities::all()])
+    let diff = Capabilities { kinds: [QueryKind::Diff].into() };
+    prop::sample::select(vec![Capabilities::default(), diff, Capabilities::all()])
 }
 
 fn hello() -> impl Strategy<Value = Hello> {
@@ -552,7 +551,7 @@ proptest! {
     #[test]
     fn hello_announces_queries_to_old_and_new_hubs(hello in hello()) {
         let mut sent = msg::Hello::from(&Hello { queries: Capabilities::all(), ..hello });
-        prop_assert_eq!((sent.asks, sent.object_lists, sent.queries.join(" ")), (1, 1, "diff objects tree log compare dry_run prepull".into()));
+        prop_assert_eq!(sent.queries.join(" "), "diff objects tree log compare dry_run prepull");
         sent.queries.push("from-a-newer-spoke".into());
         prop_assert_eq!(Hello::try_from(sent).unwrap().queries, Capabilities::all());
     }

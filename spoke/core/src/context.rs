@@ -44,7 +44,7 @@ impl Context {
     /// Dry-runs are announced only if they are allowed, so that no other spoke is sent unmerged content.
     pub(crate) fn capabilities(&self) -> Capabilities {
         let kinds = QueryKind::ALL.into_iter().filter(|kind| self.answers_plans || *kind != QueryKind::DryRun);
-        Capabilities { kinds: kinds.collect(), is_legacy: false }
+        Capabilities { kinds: kinds.collect() }
     }
 
     pub(crate) fn set_server_version(&mut self, version: String) {

@@ -13,20 +13,20 @@ use anyhow::{Context as _, Result, ensure};
 use hub_server::identity::Context;
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command;
-use proto_wire::control::get_request::What;
-use proto_wire::control::{CreateJoinToken, ExecuteRequest, GetReplicas, GetRequest};
+use proto_wire::control::{CreateJoinToken, ExecuteRequest};
+use proto_wire::status::ListReplicasRequest;
 use serde_json::Value as Json;
 use tests_tools::fleet::{Repo, wait_for};
 use tests_tools::sys;
 use tests_wire::hub::config_map;
-use tests_wire::procfs;
 use tests_wire::replicas::Replicas;
+use tests_wire::{procfs, status_client};
 use tonic::transport::Channel;
 
 use crate::child::Child;
 use crate::figure::Figure;
 use crate::stats::Times;
-use crate::{RunSize, connected, folder, progress, show};
+use crate::{RunSize, connected, folder, show};
 
 /// How long to wait for one replica before trying another.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -79,7 +79,7 @@ pub(crate) async fn run(shape: RunSize, kills: usize) -> Result<()> {
             wait_attached(&hub, shape.spokes)?;
             reconnected.push(start.elapsed());
             hub.start_replica(leader)?;
-            hub.wait_for("all replicas are reachable", |all| all.iter().all(|member| member["answers"] == true))?;
+            hub.wait_for("all replicas are reachable", |all| all.iter().all(|member| member["reachable"] == true))?;
             check_write_recorded(&hub, &reason)?;
         }
         Figure::new(format!("The hub's leader is {name}, until the next write succeeds"), answered.brief()).record();
@@ -146,7 +146,7 @@ fn wait_attached(hub: &Replicas, spokes: usize) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let members = hub.members().unwrap_or_default();
-        let reachable = members.iter().filter(|member| member["answers"] == true);
+        let reachable = members.iter().filter(|member| member["reachable"] == true);
         let streams: u64 = reachable.filter_map(|member| member["clusters"].as_u64()).sum();
         if streams >= spokes as u64 {
             return Ok(());
@@ -160,32 +160,33 @@ fn wait_attached(hub: &Replicas, spokes: usize) -> Result<()> {
 fn check_write_recorded(hub: &Replicas, reason: &str) -> Result<()> {
     let audit: Json = serde_json::from_str(&hub.fleet.drover(&["get", "audit", "-o", "json"])?)?;
     let lines = audit["audit"].as_array().context("no audit")?;
-    let count = lines.iter().filter(|line| line["why"] == reason).count();
+    let count = lines.iter().filter(|line| line["reason"] == reason).count();
     ensure!(count == 1, "the write {reason:?} was acknowledged, but appears {count} times in the audit log");
     Ok(())
 }
 
 /// An operator connection to each replica, by address.
-struct Operators(BTreeMap<String, ControlClient<Channel>>);
+struct Operators(BTreeMap<String, Channel>);
 
 impl Operators {
     async fn connect(hub: &Replicas) -> Result<Self> {
         let context: Context = serde_json::from_slice(&std::fs::read(hub.fleet.context())?)?;
         let mut all = BTreeMap::new();
         for address in &context.addresses {
-            let mut client = progress::control(&context, address)?;
+            let channel = status_client::channel(&context, address)?;
             // Establish the connection before the measurement.
-            client.get(list_replicas()).await?;
-            all.insert(address.clone(), client);
+            status_client::Client::new(channel.clone()).list_replicas(list_replicas()).await?;
+            all.insert(address.clone(), channel);
         }
         Ok(Self(all))
     }
 
     /// The address of the leader, according to the first replica that knows one.
     async fn leader(&self) -> Result<Option<String>> {
-        for client in self.0.values() {
-            let replicas = client.clone().get(list_replicas()).await?.into_inner().replicas;
-            if let Some(leader) = replicas.into_iter().find(|replica| replica.leads) {
+        for channel in self.0.values() {
+            let replicas =
+                status_client::Client::new(channel.clone()).list_replicas(list_replicas()).await?.into_inner().replicas;
+            if let Some(leader) = replicas.into_iter().find(|replica| replica.leader) {
                 return Ok(Some(leader.address));
             }
         }
@@ -213,8 +214,8 @@ impl Operators {
         };
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
-            for client in self.0.values() {
-                let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.clone().execute(request.clone())).await;
+            for mut client in self.0.values().cloned().map(ControlClient::new) {
+                let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.execute(request.clone())).await;
                 if answer.is_ok_and(|answer| answer.is_ok()) {
                     return Ok(());
                 }
@@ -226,8 +227,8 @@ impl Operators {
 }
 
 /// With any index above 0, a replica answers without asking the leader.
-fn list_replicas() -> GetRequest {
-    GetRequest { what: Some(What::Replicas(GetReplicas {})), min_applied_index: 1 }
+fn list_replicas() -> ListReplicasRequest {
+    ListReplicasRequest { min_applied_index: 1, check_learners: false }
 }
 
 /// A thread that commits once per second.

@@ -123,7 +123,8 @@ impl<'a> Publishes<'a> {
     /// Fails unless this replica has every bundle of the last commit rendered and assigned.
     fn check_assigned(&self, address: &str) -> Result<()> {
         let bundles = progress::check_assigned(&self.context()?, address, &self.head)?;
-        let assigned = bundles.iter().filter(|bundle| bundle.commit == self.head && bundle.current > 0).count();
+        let assigned =
+            bundles.iter().filter(|bundle| bundle.newest_commit == self.head && bundle.up_to_date > 0).count();
         ensure!(assigned == BUNDLES, "{address} has {assigned} of {BUNDLES} bundles at {}", self.head);
         Ok(())
     }

@@ -7,8 +7,6 @@ use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use proto_wire::control::GetBundles;
-use proto_wire::control::get_request::What;
 use tests_tools::process;
 use tests_tools::tools::{self, Program};
 use tests_wire::hub::{Hub, config_map};
@@ -63,7 +61,7 @@ pub(crate) fn run(size: Size, rounds: usize) -> Result<()> {
         most_runs = most_runs.max(runs - before);
         bare.push(time_plain_helm(&helm, hub.fleet.repo.dir(), size)?);
     }
-    let bundles = progress::get(&hub.context, hub.address()?, What::Bundles(GetBundles {}))?.bundles;
+    let bundles = progress::bundles(&hub.context, hub.address()?)?;
     ensure!(bundles.iter().any(|one| one.clusters == size.late_clusters), "goals are missing: {bundles:?}");
     show(&[
         ("clusters, objects", format!("{}, {}", size.late_clusters, 3 * size.late_components + 1)),

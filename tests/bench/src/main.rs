@@ -140,7 +140,7 @@ enum Measure {
     Hints,
     /// Time from approving a wave of 5,000 clusters until all are Healthy, against no waves
     Waves,
-    /// Cost of status queries and watches with 10,000 clusters and 20 bundles, against Control/Status
+    /// Cost of status queries and watches with 10,000 clusters and 20 bundles, against GetFleetStatus
     Status,
     /// Time until the console's Fleet page is usable with 10,000 clusters and 20 bundles, against 60 clusters
     Console,

@@ -156,7 +156,6 @@ impl PlannerBench {
     }
 
     fn join(&mut self, clusters: usize) -> Result<()> {
-        self.queue.push(Command::Level(hub_desired::feature::LEVEL));
         self.queue.push(Command::Source {
             source: SOURCE.into(),
             url: String::new(),

@@ -11,9 +11,9 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use hub_server::identity::Context;
 use proto_model::limits;
 use proto_wire::control::control_client::ControlClient;
-use proto_wire::control::get_request::What;
-use proto_wire::control::{BundleSummary, GetBundles, GetRequest, GetResponse, GetSources};
+use proto_wire::status::{BundleDetails, ListBundleDetailsRequest, ListSourcesRequest, SourceDetails};
 use tests_wire::hub::{Credentials, Hub, channel};
+use tests_wire::status_client;
 
 use crate::metrics::Scrape;
 
@@ -51,24 +51,48 @@ fn last_write(dir: &Path) -> Result<SystemTime> {
 }
 
 /// Fails unless the commit is published without errors, and every bundle is assigned to all its clusters.
-pub(crate) fn check_assigned(context: &Context, address: &str, commit: &str) -> Result<Vec<BundleSummary>> {
-    for source in get(context, address, What::Sources(GetSources {}))?.sources {
+pub(crate) fn check_assigned(context: &Context, address: &str, commit: &str) -> Result<Vec<BundleDetails>> {
+    for source in sources(context, address)? {
         ensure!(source.commit == commit, "{commit} is not published: {source:?}");
         ensure!(source.defects.iter().all(|defect| defect.note), "{commit} is not fully rendered: {source:?}");
     }
-    let bundles = get(context, address, What::Bundles(GetBundles {}))?.bundles;
+    let bundles = bundles(context, address)?;
     ensure!(!bundles.is_empty(), "the hub has no bundles");
     for bundle in &bundles {
-        ensure!(bundle.current == bundle.clusters, "not assigned to all its clusters: {bundle:?}");
+        ensure!(bundle.up_to_date == bundle.clusters, "not assigned to all its clusters: {bundle:?}");
     }
     Ok(bundles)
 }
 
-/// Calls `Control/Get` on one replica as the context's operator.
-pub(crate) fn get(context: &Context, address: &str, what: What) -> Result<GetResponse> {
-    block_on(async {
-        let request = GetRequest { what: Some(what), min_applied_index: 0 };
-        Ok(control(context, address)?.get(request).await?.into_inner())
+/// All sources, as one replica has them.
+pub(crate) fn sources(context: &Context, address: &str) -> Result<Vec<SourceDetails>> {
+    all_pages(|page_token| async move {
+        let request = ListSourcesRequest { page_token, page_size: i32::MAX };
+        let page = status_client::client(context, address)?.list_sources(request).await?.into_inner();
+        Ok((page.sources, page.next_page_token))
+    })
+}
+
+/// All bundles, as one replica has them.
+pub(crate) fn bundles(context: &Context, address: &str) -> Result<Vec<BundleDetails>> {
+    all_pages(|page_token| async move {
+        let request = ListBundleDetailsRequest { page_token, page_size: i32::MAX, ..Default::default() };
+        let page = status_client::client(context, address)?.list_bundle_details(request).await?.into_inner();
+        Ok((page.bundles, page.next_page_token))
+    })
+}
+
+fn all_pages<T: Send, Page: Future<Output = Result<(Vec<T>, String)>> + Send>(
+    get: impl Fn(String) -> Page + Send,
+) -> Result<Vec<T>> {
+    block_on(async move {
+        let (mut all, mut token) = get(String::new()).await?;
+        while !token.is_empty() {
+            let (items, next) = get(token).await?;
+            all.extend(items);
+            token = next;
+        }
+        Ok(all)
     })
 }
 

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use hub_core::state::Fleet;
 use hub_server::storage::state_machine::FleetMachine;
-use proto_wire::control::StatusRequest;
-use proto_wire::status::GetSummaryRequest;
+use proto_wire::status::{GetFleetStatusRequest, GetSummaryRequest};
 use tests_wire::{procfs, status_client};
 
 use crate::commits::{FleetSize, bundle, clusters};
@@ -93,11 +92,11 @@ async fn restart(standalone: &mut StandaloneHub, size: FleetSize) -> Result<()> 
     let start = Instant::now();
     standalone.restart()?;
     let ready = start.elapsed().as_secs_f64();
-    let mut control = standalone.hub.control(Some(&standalone.hub.admin()))?;
-    let request = StatusRequest { clusters: vec!["cluster-0000".into()], ..StatusRequest::default() };
-    let status = control.status(request).await?.into_inner();
+    let mut client = status_client::client(&standalone.hub.context, standalone.hub.address()?)?;
+    let request = GetFleetStatusRequest { clusters: vec!["cluster-0000".into()], ..Default::default() };
+    let status = status_client::fleet_status(&mut client, request).await?;
     let answered = start.elapsed().as_secs_f64();
-    let listed: usize = status.clusters.iter().map(|cluster| cluster.bundles.len()).sum();
+    let listed: usize = status.clusters.iter().map(|cluster| cluster.deployments.len()).sum();
     ensure!(listed == size.bundles(), "the first response has {listed} of {} bundles", size.bundles());
     let name = if snapshots == 0 { "restart from the log" } else { "restart from a snapshot" };
     show(&[(&format!("{name}: ready, first status"), format!("{ready:.2} s, {answered:.2} s"))]);
@@ -123,8 +122,8 @@ async fn show_memory(standalone: &StandaloneHub) -> Result<()> {
 /// Reads the state of the stopped hub from its disk, and checks that every pair is assigned there.
 fn show_snapshot(standalone: &StandaloneHub, size: FleetSize) -> Result<()> {
     let log = standalone.hub.fleet.hub_dir().join("raft");
-    let stored = hub_raft::read(&log, FleetMachine::new(Fleet::new("none"))).context("the log cannot be read")?;
-    let fleet = stored.machine.into_fleet();
+    let stored = hub_raft::read(&log, FleetMachine::initial("none")).context("the log cannot be read")?;
+    let fleet = stored.machine.converted()?;
     let complete = fleet.bundles().values().filter(|one| one.is_at_goal() && one.assigned().len() == size.clusters());
     let complete = complete.count();
     ensure!(complete == size.bundles(), "{complete} of {} bundles are assigned to every cluster", size.bundles());
@@ -133,7 +132,7 @@ fn show_snapshot(standalone: &StandaloneHub, size: FleetSize) -> Result<()> {
     let written = start.elapsed();
     let decoded = Fleet::decode(&snapshot)?;
     let read = start.elapsed() - written;
-    ensure!(decoded == fleet, "the snapshot differs from the state");
+    ensure!(decoded == *fleet, "the snapshot differs from the state");
     show(&[
         ("snapshot", mib(snapshot.len() as u64)),
         ("  pairs in it, with those not yet swept", fleet.pairs().iter().count().to_string()),

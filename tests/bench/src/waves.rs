@@ -67,7 +67,7 @@ fn time_rollout(fleet: &mut Connected, value: &str, needs_approval: bool) -> Res
         let text = fleet.hub.fleet.drover(&["rollout", "describe", "web", "-o", "json"])?;
         let rollout: serde_json::Value = serde_json::from_str(&text)?;
         ensure!(
-            rollout["state"] == "done" && rollout["well"] == fleet.shape.spokes,
+            rollout["state"] == "done" && rollout["healthy"] == fleet.shape.spokes,
             "the rollout did not complete: {rollout:#}"
         );
     }

@@ -15,7 +15,8 @@ pub struct Baseline {
     pub fixtures: &'static str,
     pub spoke_runs_delete_hooks: bool,
     pub spoke_follows_ca_rotation: bool,
-    pub lists_objects: bool,
+    /// Whether the current hub has the calls of its CLI, and can ask its spoke for diffs and objects.
+    pub has_current_queries: bool,
 }
 
 pub const C34722B: Baseline = Baseline {
@@ -23,7 +24,7 @@ pub const C34722B: Baseline = Baseline {
     fixtures: "c34722b",
     spoke_runs_delete_hooks: false,
     spoke_follows_ca_rotation: false,
-    lists_objects: false,
+    has_current_queries: false,
 };
 
 pub const LEVEL_8: Baseline = Baseline {
@@ -31,16 +32,17 @@ pub const LEVEL_8: Baseline = Baseline {
     fixtures: "level-8",
     spoke_runs_delete_hooks: true,
     spoke_follows_ca_rotation: true,
-    lists_objects: true,
+    has_current_queries: false,
 };
 
-pub const LEVEL_9: Baseline = Baseline { commit: "b72b2480", fixtures: "level-9", ..LEVEL_8 };
+pub const LEVEL_9: Baseline =
+    Baseline { commit: "b72b2480", fixtures: "level-9", has_current_queries: true, ..LEVEL_8 };
 
-pub const LEVEL_10: Baseline = Baseline { commit: "6e50d282", fixtures: "level-10", ..LEVEL_8 };
+pub const LEVEL_10: Baseline = Baseline { commit: "6e50d282", fixtures: "level-10", ..LEVEL_9 };
 
-pub const LEVEL_11: Baseline = Baseline { commit: "8944408a", fixtures: "level-11", ..LEVEL_8 };
+pub const LEVEL_11: Baseline = Baseline { commit: "8944408a", fixtures: "level-11", ..LEVEL_9 };
 
-pub const LEVEL_12: Baseline = Baseline { commit: "444127f0", fixtures: "level-12", ..LEVEL_8 };
+pub const LEVEL_12: Baseline = Baseline { commit: "444127f0", fixtures: "level-12", ..LEVEL_9 };
 
 pub const ALL: [Baseline; 6] = [C34722B, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, LEVEL_12];
 

@@ -14,6 +14,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, ensure};
 use hub_core::state::Fleet as State;
 use hub_desired::removals::Identities;
+use hub_raft::Machine as _;
 use hub_server::storage::data_dir::DataDir;
 use hub_server::storage::state_machine::FleetMachine;
 use hub_store::{Kind, SealingKey, Store};
@@ -245,7 +246,9 @@ fn move_to_free_port(fleet: &Fleet) -> Result<()> {
 #[tokio::main]
 async fn stored(fleet: &Fleet) -> Result<Json> {
     use spoke_core::port::{Cluster as _, LedgerStorage as _, Op, Outcome};
-    let state = read_state(&fleet.hub_dir())?;
+    let (machine, mut snapshot) = (read_machine(&fleet.hub_dir())?, Vec::new());
+    machine.snapshot(&mut snapshot)?;
+    let state = machine.converted()?;
     let store = open_store(&fleet.hub_dir())?;
     for digest in store.list(None, usize::MAX)?.iter().chain(&state.referenced()) {
         ensure!(store.get(digest)?.is_some_and(|body| Digest::of(&body) == *digest), "body {digest:?} is unreadable");
@@ -265,8 +268,8 @@ async fn stored(fleet: &Fleet) -> Result<Json> {
         objects.push(json!({"metadata": metadata, "podTemplate": object["spec"]["template"]}));
     }
     Ok(json!({
-        "stateDigest": Digest::of(&state.encode()),
-        "goals": goals(&state),
+        "stateDigest": Digest::of(&snapshot),
+        "goals": goals(state),
         "assignmentRoot": spoke_core::ledger::Ledger::decode(record("ledger")?)?.root(),
         "objects": objects,
     }))
@@ -279,8 +282,12 @@ fn goals(state: &State) -> Json {
     state.bundles().iter().map(|(name, bundle)| (name.clone(), pairs(bundle))).collect()
 }
 
+fn read_machine(hub_dir: &Path) -> Result<FleetMachine> {
+    Ok(hub_raft::read(&DataDir::new(hub_dir).raft(), FleetMachine::initial(""))?.machine)
+}
+
 fn read_state(hub_dir: &Path) -> Result<State> {
-    Ok(hub_raft::read(&DataDir::new(hub_dir).raft(), FleetMachine::new(State::new("")))?.machine.into_fleet())
+    Ok(read_machine(hub_dir)?.converted()?.clone())
 }
 
 fn open_store(hub_dir: &Path) -> Result<Store> {
@@ -358,13 +365,13 @@ fn json_fields(fleet: &mut Fleet) -> Result<BTreeSet<String>> {
     for command in COMMANDS {
         walk(format!("drover {command}: $"), &drover_json(fleet, command)?, &mut found);
     }
-    // A wave lists a cluster under `troubles` only while the leader counts it as disconnected.
+    // A wave lists a cluster under `issues` only while the leader counts it as disconnected.
     fleet.kill_spoke(CLUSTER);
     for command in ["rollout list", "rollout describe web"] {
         let root = format!("drover {command}: $");
         fleet::wait_for("the rollout to list the stopped spoke", || {
             walk(root.clone(), &drover_json(fleet, command)?, &mut found);
-            Ok(found.iter().any(|path| path.starts_with(&root) && path.ends_with(".troubles[]")))
+            Ok(found.iter().any(|path| path.starts_with(&root) && path.ends_with(".issues[]")))
         })?;
     }
     Ok(found)

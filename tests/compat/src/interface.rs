@@ -4,25 +4,21 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use serde::Deserialize;
 use tests_tools::fleet::{program, run};
-use tests_tools::{Program, tools};
+use tests_tools::{Program, process, tools};
 
 const FLAGS: &str = "flags.txt";
 /// Duplicates of other commands, which no help lists.
-const HIDDEN_COMMANDS: [&[&str]; 6] = [
-    &["describe"],
-    &["get", "rollouts"],
-    &["rollout", "undo"],
-    &["rollout", "history"],
-    &["cluster", "list"],
-    &["source", "list"],
-];
+const HIDDEN_COMMANDS: [&[&str]; 4] =
+    [&["describe"], &["get", "rollouts"], &["rollout", "undo"], &["rollout", "history"]];
 const PROTOBUF: &str = "protobuf.binpb";
+const BUF_FOUND_VIOLATIONS: i32 = 100;
 
 pub fn record(folder: &Path) -> Result<()> {
     crate::save_list(&folder.join(FLAGS), &flags()?)?;
-    buf(&["build", "--exclude-source-info", "--output"], &folder.join(PROTOBUF))
+    run(buf(&["build", "--exclude-source-info", "--output"], &folder.join(PROTOBUF))?).map(drop)
 }
 
 /// Checks the `--help` of all three programs against the fixtures of every release.
@@ -37,9 +33,29 @@ pub fn check_flags() -> Result<()> {
 /// Runs `buf breaking` with its strictest rules.
 ///
 /// # Errors
-/// A protobuf file has a breaking change.
+/// A protobuf file has a breaking change that `removed.txt` does not list.
 pub fn check_protobuf(folder: &Path) -> Result<()> {
-    buf(&["breaking", "--against"], &folder.join(PROTOBUF))
+    let arguments = ["breaking", "--error-format=json", "--against"];
+    let output = process::output(buf(&arguments, &folder.join(PROTOBUF))?)?;
+    let ran = output.status.success() || output.status.code() == Some(BUF_FOUND_VIOLATIONS);
+    ensure!(ran, "buf failed: {}", String::from_utf8_lossy(&output.stderr));
+    let (removed, mut breaking) = (crate::removed()?, Vec::new());
+    for line in String::from_utf8(output.stdout)?.lines() {
+        let Violation { path, r#type, message } = serde_json::from_str(line)?;
+        let names: Vec<&str> = message.split('"').skip(1).step_by(2).collect();
+        let change = format!("{path} {type} {}", names.join(" "));
+        breaking.extend(Some(change).filter(|change| !removed.contains(change)));
+    }
+    ensure!(breaking.is_empty(), "breaking changes:\n{}", breaking.join("\n"));
+    Ok(())
+}
+
+#[derive(Deserialize)]
+struct Violation {
+    #[serde(default)]
+    path: String,
+    r#type: String,
+    message: String,
 }
 
 /// Runs `buf lint` with the rules in `proto/buf.yaml`.
@@ -47,7 +63,7 @@ pub fn check_protobuf(folder: &Path) -> Result<()> {
 /// # Errors
 /// A protobuf file violates one.
 pub fn lint_protobuf() -> Result<()> {
-    buf(&["lint"], Path::new("."))
+    run(buf(&["lint"], Path::new("."))?).map(drop)
 }
 
 /// Checks the states and hold kinds that JSON output and metric labels carry as plain strings.
@@ -58,10 +74,10 @@ pub fn check_enum_values() -> Result<()> {
     crate::check_list(&crate::checkout().join("tests/compat/enum-values.txt"), &crate::serde_names::arm_values()?)
 }
 
-fn buf(args: &[&str], path: &Path) -> Result<()> {
+fn buf(args: &[&str], path: &Path) -> Result<Command> {
     let mut command = Command::new(tools::program(Program::Buf)?);
     command.current_dir(crate::checkout().join("proto")).args(args).arg(path);
-    run(command).map(drop)
+    Ok(command)
 }
 
 fn flags() -> Result<BTreeSet<String>> {

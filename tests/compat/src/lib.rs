@@ -6,6 +6,7 @@ pub mod deployment;
 pub mod host_records;
 pub mod interface;
 pub mod kube_ledger;
+pub mod migration;
 pub mod records;
 pub mod replay;
 pub mod serde_names;
@@ -70,11 +71,22 @@ fn save_list(path: &Path, lines: &BTreeSet<String>) -> Result<()> {
     Ok(fs::write(path, lines.iter().map(|line| format!("{line}\n")).collect::<String>())?)
 }
 
-/// A released list may grow, but never lose a line.
+/// The entries of `removed.txt`, which released lists may lose.
+fn removed() -> Result<BTreeSet<String>> {
+    let text = fs::read_to_string(checkout().join("tests/compat/removed.txt"))?;
+    Ok(text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect())
+}
+
+/// A released list may grow. It may lose a line only if `removed.txt` has it, or what it is a part of.
 fn check_list(path: &Path, current: &BTreeSet<String>) -> Result<()> {
     let released = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     ensure!(!released.is_empty(), "{} is empty", path.display());
-    let missing: Vec<&str> = released.lines().filter(|line| !current.contains(*line)).collect();
+    let removed = removed()?;
+    let is_removed = |line: &str| {
+        let mut rests = removed.iter().filter_map(|whole| line.strip_prefix(whole));
+        rests.any(|rest| rest.is_empty() || rest.starts_with([' ', '.', '[']))
+    };
+    let missing: Vec<&str> = released.lines().filter(|line| !current.contains(*line) && !is_removed(line)).collect();
     ensure!(missing.is_empty(), "removed or renamed since {}:\n{}", path.display(), missing.join("\n"));
     Ok(())
 }

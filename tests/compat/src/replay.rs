@@ -1,6 +1,6 @@
 //! Logs that must replay to known state digests.
 //!
-//! Replicas compare these digests and stop the minority, so `Fleet::apply` must give the same bytes in every release.
+//! Replicas compare these digests and stop the minority, so a log must give the same bytes in every release.
 
 use std::path::Path;
 
@@ -15,9 +15,9 @@ const FILE: &str = "logs.cbor.zst";
 /// A snapshot and the entries that follow it.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Log {
-    snapshot: Vec<u8>,
+    pub(crate) snapshot: Vec<u8>,
     /// Each entry with the short digest of the state after it.
-    entries: Vec<(Vec<u8>, String)>,
+    pub(crate) entries: Vec<(Vec<u8>, String)>,
 }
 
 impl Log {
@@ -30,6 +30,9 @@ impl Log {
     }
 
     fn replay(&self) -> Result<()> {
+        if self.snapshot.starts_with(&[hub_migrate::FORMAT]) {
+            return crate::migration::check(self);
+        }
         let mut fleet = Fleet::decode(&self.snapshot)?;
         ensure!(fleet.encode() == self.snapshot, "the snapshot is written differently now");
         for (bytes, digest) in &self.entries {

@@ -28,7 +28,7 @@ const CRATES: [&str; 10] = [
 ];
 /// The crates that were cut from `hub/core`. Their types are listed under that name, as in the released fixtures, so
 /// that a type which was renamed since is still found.
-const PARTS_OF_HUB_CORE: [&str; 2] = ["hub/desired", "hub/views"];
+const PARTS_OF_HUB_CORE: [&str; 3] = ["hub/desired", "hub/migrate", "hub/views"];
 
 pub fn record(folder: &Path) -> Result<()> {
     crate::save_list(&folder.join(FILE), &types()?.into_iter().collect())
@@ -45,7 +45,14 @@ pub fn check() -> Result<()> {
 
 fn check_release(folder: &Path, current: &[String]) -> Result<()> {
     let released = fs::read_to_string(folder.join(FILE))?;
-    let broken = unmatched(released.lines().collect(), current.to_vec());
+    let removed = crate::removed()?;
+    let without_removed = |line: &str| {
+        let name = line.split(' ').take(2).collect::<Vec<_>>().join(" ");
+        let kept = line.split(' ').filter(|member| !removed.contains(&format!("{name} {member}")));
+        (!removed.contains(&name)).then(|| kept.collect::<Vec<_>>().join(" "))
+    };
+    let released: Vec<String> = released.lines().filter_map(without_removed).collect();
+    let broken = unmatched(released.iter().map(String::as_str).collect(), current.to_vec());
     ensure!(
         broken.is_empty(),
         "these types lost or reordered a serialized member; keep the old name with #[serde(rename = \"...\")]:\n{}",

@@ -106,7 +106,6 @@ fn prepull_commands() -> Result<Log> {
     bundle.edit_for_test().goal.insert(0, fleet.edit_for_test().pairs.intern(goal));
     bundle.rollout = Some(Arc::new(Rollout::new(1, Digest::default(), Digest::default(), policy)));
     fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
-    fleet.edit_for_test().level = hub_core::state::LEVEL;
     let mut log = Log::new(&fleet);
     let record = |problem: Option<Problem>| {
         let is_ready = problem.is_none();
@@ -140,7 +139,6 @@ fn metric_gate_commands() -> Result<Log> {
     bundle.edit_for_test().assigned.insert(0, pair);
     bundle.rollout = Some(Arc::new(rollout));
     fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
-    fleet.edit_for_test().level = hub_core::state::LEVEL;
     let mut log = Log::new(&fleet);
     for verdict in [
         GateVerdict::NoData { since_millis: 0, reason: "fixture".into() },
@@ -174,7 +172,6 @@ fn provision_commands() -> Result<Log> {
     };
     let enrol = |cluster: &str, id: &str| Command::Enrol { cluster: cluster.into(), token: id.into(), key: digest };
     let mut fleet = Fleet::new("fixture");
-    fleet.edit_for_test().level = hub_core::state::LEVEL;
     let mut log = Log::new(&fleet);
     let manager = [Command::Token(token("t1", "mgmt")), enrol("mgmt", "t1")];
     for command in manager.into_iter().chain([provision("t2", 2), provision("t3", 3), enrol("shop", "t3")]) {
@@ -199,7 +196,6 @@ fn host_commands() -> Result<Log> {
     let head = publish::Head { source: "main".into(), commit: "0".repeat(40), bundles, ..<_>::default() };
     let mut fleet = Fleet::new("fixture");
     let commands = [
-        Command::Level(hub_core::state::LEVEL),
         Command::Source { source: "main".into(), url, reference, path: String::new(), verified: false },
         Command::LiveFields {
             bundle: "main/web".into(),

@@ -11,7 +11,7 @@ use proto_model::delta::{BodyPart, HeldEntry, Recount, Refusal, ToHub, ToSpoke, 
 use proto_model::live_diff::{BundleDiff, Change, FieldDiff, ObjectDiff};
 use proto_model::live_fields::{FieldDefinition, FieldReport, FieldRequest, ObjectPattern, Reading};
 use proto_model::object_list::{ObjectHealth, ObjectPage, ObjectQuery};
-use proto_model::query::{Answer, Capabilities, Query, Question};
+use proto_model::query::{Answer, Query, Question};
 use proto_model::resume::ReceivedVariant;
 use proto_model::suspend::Suspension;
 use proto_model::{Digest, GroupKind, Health, Identity, Permit, limits};
@@ -168,10 +168,6 @@ fn from_hub() -> Result<Vec<Vec<HubMessage>>> {
         ToSpoke::UnknownQuery { id: 1 },
     ];
     let mut streams = payloads.iter().map(to_spoke::encode).collect::<Result<Vec<_>, _>>()?;
-    let legacy = Capabilities { is_legacy: true, ..Capabilities::all() };
-    for query in [diff, list] {
-        streams.push(to_spoke::encode_query(1, &query, &legacy)?.messages().collect());
-    }
     let mut end =
         Bytes::from(msg::BodyPart::from(&BodyPart { digest, base: None, bytes: [7; 20].into() }).encode_to_vec());
     let chunks = [
@@ -208,9 +204,7 @@ fn from_spoke() -> Result<Vec<Vec<SpokeMessage>>> {
             variables: Some([("zone".into(), "a".into())].into()),
         })),
         ToHub::Answer { id: 1, result: Ok(Answer::Diff(BundleDiff { objects, ..Default::default() })) },
-        ToHub::Answer { id: 1, result: Ok(page.clone()) },
-        // The highest bit of the id makes it an `ObjectList`.
-        ToHub::Answer { id: u64::MAX, result: Ok(page) },
+        ToHub::Answer { id: 1, result: Ok(page) },
     ];
     let mut streams = payloads.iter().map(to_hub::encode).collect::<Result<Vec<_>, _>>()?;
     let digest = Bytes::copy_from_slice(&digest.0);

@@ -14,7 +14,6 @@ use hub_core::publish;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, OperatorAction, OperatorRequest, Token};
 use hub_desired::desired::ClusterFacts;
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
 use hub_desired::source::catalog::Guard;
@@ -195,9 +194,6 @@ impl SimulatedFleet {
         let is_host = |name: &String| name.ends_with("-hosts");
         if !self.fleet.clusters().keys().any(is_host) {
             return Ok(());
-        }
-        if !self.fleet.supports(Feature::Hosts) {
-            self.proposals.push(Command::Level(Feature::Hosts.level()));
         }
         for (name, _) in self.fleet.clusters().iter().filter(|(_, known)| known.session == 0) {
             let (cluster, uid) = (name.clone(), name.clone());

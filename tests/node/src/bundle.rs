@@ -134,19 +134,23 @@ impl Bundle<'_> {
     pub(crate) fn wait_rolled_back(&self, cause: Cause<'_>) -> Result<()> {
         let rollouts = eventually("the rollback to end", || {
             let rollouts = self.rollouts()?;
-            ensure!(rollouts.iter().any(|one| one["back"] == true && one["state"] == "done"), "{}", json!(rollouts));
+            ensure!(
+                rollouts.iter().any(|one| one["is_rollback"] == true && one["state"] == "done"),
+                "{}",
+                json!(rollouts)
+            );
             Ok(rollouts)
         })?;
         let failed = rollouts.iter().find(|rollout| rollout["failed"][0]["cluster"] == CANARY);
         let failed = failed.with_context(|| format!("{CANARY} failed in no rollout: {}", json!(rollouts)))?;
-        ensure!(failed["moved"] == 1 && failed["waves"][1].is_null(), "the rollout reached {LATER}: {failed}");
+        ensure!(failed["updated"] == 1 && failed["waves"][1].is_null(), "the rollout reached {LATER}: {failed}");
         ensure_names(&self.site.drover(&["history", self.name, "-o", "wide"])?, cause).context("drover history")?;
         ensure_names(&self.site.page(&format!("/rollouts/main/{}", self.name))?, cause).context("the rollout's page")
     }
 
     pub(crate) fn ensure_never_failed(&self) -> Result<()> {
         let rollouts = self.rollouts()?;
-        let is_clean = |rollout: &Json| rollout["back"] != true && rollout["failed"][0].is_null();
+        let is_clean = |rollout: &Json| rollout["is_rollback"] != true && rollout["failed"][0].is_null();
         ensure!(!rollouts.is_empty() && rollouts.iter().all(is_clean), "{}", json!(rollouts));
         Ok(())
     }

@@ -159,7 +159,7 @@ impl<'a> EdgeSite<'a> {
         eventually("the rollout to stop", || {
             let history: Json = serde_json::from_str(&self.fleet.drover(&["history", bundle, "-o", "json"])?)?;
             let last = history["rollouts"].as_array().into_iter().flatten().find(|one| one["commit"] == commit);
-            let is_stopped = |one: &Json| one["state"] == "failed" && one["moved"] == 1 && one["waves"][1].is_null();
+            let is_stopped = |one: &Json| one["state"] == "failed" && one["updated"] == 1 && one["waves"][1].is_null();
             ensure!(last.is_some_and(is_stopped), "{history}");
             Ok(())
         })

@@ -8,14 +8,15 @@ use serde_json::Value as Json;
 
 use crate::tree;
 
-/// From the bottom: the sizes of sweeps; shared types; I/O-free logic and transports; the hub's state and local files; its views and I/O
-/// adapters; the web listener; binaries.
+/// From the bottom: the sizes of sweeps; shared types; I/O-free logic and transports; the hub's state and local files; the migration;
+/// the hub's views and I/O adapters; the web listener; binaries.
 const LAYERS: &[&[&str]] = &[
     &["tests-sweep"],
     &["proto-model", "proto-yaml"],
     &["proto-install", "proto-sops"],
     &["hub-desired", "hub-http", "hub-releases", "proto-dial", "proto-os", "proto-wire", "spoke-core"],
     &["hub-core", "hub-credentials", "hub-store"],
+    &[MIGRATION],
     &[
         "hub-git",
         "hub-import",
@@ -37,6 +38,10 @@ const TOOL_PREFIXES: [&str; 3] = ["tests-", "deploy-", INSTALLED_PACKAGE];
 /// Users type this name after `cargo install`, so it does not follow its path.
 const INSTALLED_PACKAGE: &str = "drover";
 
+/// It has the rules of earlier releases, so only the crate that opens stored data may use it outside tests.
+const MIGRATION: &str = "hub-migrate";
+const STORAGE: &str = "hub-server";
+
 /// These need only `hub-desired`, so they compile beside [`STATE_CRATES`] and an edit there does not rebuild them.
 const BEFORE_THE_STATE: [&str; 5] = ["hub-credentials", "hub-git", "hub-import", "hub-registry", "hub-render"];
 const STATE_CRATES: [&str; 2] = ["hub-core", "hub-views"];
@@ -50,6 +55,7 @@ pub const PURE: &[&str] = &[
     "hub-desired",
     "hub-releases",
     "hub-core",
+    MIGRATION,
     "hub-views",
     "hub-import",
     "spoke-core",
@@ -157,6 +163,9 @@ pub fn violations(crates: &[Crate]) -> Vec<String> {
                 violations.push(format!("{name} uses {used}, but hub and spoke crates must not use each other"));
             }
         }
+        if one.uses.get(MIGRATION) == Some(&false) && own < LAYERS.len() && name != STORAGE {
+            violations.push(format!("{name} uses {MIGRATION}, which only {STORAGE} and tests may"));
+        }
         if PURE.contains(&name.as_str()) {
             let is_pure = |used: &str| PURE_USES.contains(&used) || (PURE.contains(&used) && layer(used) < Some(own));
             let impure = one.uses.iter().filter(|(used, only_tests)| !**only_tests && !is_pure(used));
@@ -214,6 +223,13 @@ mod tests {
         let found = uses_of_the_state(&crates);
         let names: Vec<&str> = found.iter().filter_map(|violation| violation.split(' ').next()).collect();
         assert_eq!(names, ["hub-import", "hub-render"]);
+    }
+
+    #[test]
+    fn no_live_rule_uses_the_migration() {
+        let uses = |name, only_tests| violations(&[one(MIGRATION, &[]), one(name, &[(MIGRATION, only_tests)])]).len();
+        let found = [uses("hub-views", false), uses("hub-views", true), uses(STORAGE, false), uses("tests-sim", false)];
+        assert_eq!(found, [1, 0, 0, 0]);
     }
 
     #[test]

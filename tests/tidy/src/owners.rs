@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn only_tests_may_edit_the_fleet() {
-        let edit = "fleet.edit_for_test().level = 3;";
+        let edit = "fleet.edit_for_test().epoch = 3;";
         assert_eq!(violations("hub/views/src/simulate.rs", edit).len(), 1);
         assert!(violations("tests/sim/src/world/hub.rs", edit).is_empty());
     }

@@ -76,7 +76,7 @@ fn only_its_owner_changes_a_part_of_the_state() -> Result<()> {
 }
 
 #[test]
-fn old_rules_stay_in_legacy_and_the_types_of_delivery_stay_small() -> Result<()> {
+fn the_types_of_delivery_stay_small() -> Result<()> {
     let files = tree::files()?;
     let sources = files.iter().filter(|file| file.is_rust() && !is_test_file(&file.path));
     expect_none(&delivery::violations(sources.map(|file| (file.path.as_str(), file.text().unwrap_or_default()))))
@@ -129,29 +129,6 @@ fn pure_crates_perform_no_io() -> Result<()> {
         .filter(|file| file.is_rust() && is_pure(&file.path))
         .flat_map(|file| words::impurities(&file.path, file.text().unwrap_or_default()))
         .collect();
-    expect_none(&violations)
-}
-
-/// A call to a deprecated RPC has to name its request message.
-#[test]
-fn cli_and_console_call_no_deprecated_rpc() -> Result<()> {
-    let files = tree::files()?;
-    let protobuf: String =
-        files.iter().filter(|file| file.path.ends_with("/control.proto")).filter_map(|file| file.text()).collect();
-    let deprecated = protobuf.split("  rpc ").filter(|rpc| rpc.contains("{\n    option deprecated = true;"));
-    let requests: Vec<&str> = deprecated.filter_map(|rpc| rpc.split(['(', ')']).nth(1)).collect();
-    assert_eq!(requests, ["StatusRequest", "StatusRequest", "ExplainRequest", "GetRequest", "DiffRequest"]);
-    let mut violations = Vec::new();
-    for file in
-        files.iter().filter(|file| file.path.starts_with("hub/cli/src/") || file.path.starts_with("hub/console/src/"))
-    {
-        let words = file.text().unwrap_or_default().split(|character: char| !character.is_alphanumeric());
-        violations.extend(
-            words
-                .filter(|word| requests.contains(word))
-                .map(|word| format!("{}: uses {word}; read from StatusService instead", file.path)),
-        );
-    }
     expect_none(&violations)
 }
 

@@ -153,6 +153,7 @@ pub struct Fleet {
     spoke_args: Vec<String>,
     renderers: Vec<String>,
     programs: PathBuf,
+    spoke_programs: Option<PathBuf>,
     env: Vec<(String, String)>,
     starts: usize,
     dir: tempfile::TempDir,
@@ -189,6 +190,7 @@ impl Fleet {
             spoke_args: Vec::new(),
             renderers: Vec::new(),
             programs: programs.to_owned(),
+            spoke_programs: None,
             env: Vec::new(),
             starts: 0,
             dir,
@@ -204,6 +206,12 @@ impl Fleet {
     /// Takes programs from another folder from now on. Running processes are left alone.
     pub fn use_programs(&mut self, programs: &Path) {
         programs.clone_into(&mut self.programs);
+        self.spoke_programs = None;
+    }
+
+    /// Like [`Fleet::use_programs`], for spokes only.
+    pub fn use_spoke_of(&mut self, programs: &Path) {
+        self.spoke_programs = Some(programs.to_owned());
     }
 
     /// Sets environment variables for every program that starts from now on.
@@ -214,7 +222,8 @@ impl Fleet {
     /// A command for one of Drover's programs.
     #[must_use]
     pub fn command(&self, name: &str) -> Command {
-        let mut command = Command::new(self.programs.join(name));
+        let other = if name == "drover-spoke" { self.spoke_programs.as_ref() } else { None };
+        let mut command = Command::new(other.unwrap_or(&self.programs).join(name));
         for variable in ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY"] {
             command.env_remove(variable).env_remove(variable.to_lowercase());
         }

@@ -39,7 +39,7 @@ impl Caller {
         Self { token: Some(token.trim().to_owned()), ..self.clone() }
     }
 
-    /// Sends one encoded request to `rpc`, such as `drover.control.v1.Control/Get`.
+    /// Sends one encoded request to `rpc`, such as `drover.control.v1.Control/Execute`.
     pub async fn open(&self, rpc: &str, request: Vec<u8>) -> Result<Streaming<Bytes>, Status> {
         let internal = |error: &dyn std::error::Error| Status::internal(error.to_string());
         let mut request = Request::new(request);

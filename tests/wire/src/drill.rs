@@ -47,10 +47,7 @@ impl Drill {
     }
 
     pub fn back_up(&self, name: &str) -> Result<()> {
-        self.hub
-            .fleet
-            .drover(&["hub", "backup", "--unencrypted", &self.hub.fleet.dir().join(name).display().to_string()])
-            .map(drop)
+        self.hub.back_up(name)
     }
 
     /// Git moves on meanwhile, so nothing can render what the cluster runs again.
@@ -72,7 +69,7 @@ impl Drill {
         fleet::run(restore)?;
         std::fs::write(fleet.hub_dir().join("port"), port)?;
         fleet.start_hub()?;
-        fleet.wait("the cluster has reported", |status| status["recovery"]["uncounted"] == 0)?;
+        fleet.wait("the cluster has reported", |status| status["recovery"]["unreported_clusters"] == 0)?;
         fleet.drover(&["hub", "resume"]).map(drop)
     }
 

@@ -13,18 +13,16 @@ use proto_model::limits;
 use proto_model::token::JoinToken;
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command;
-use proto_wire::control::get_request::What;
-use proto_wire::control::{
-    Cluster, CreateJoinToken, ExecuteRequest, ExecuteResponse, GetClusters, GetRequest, StatusRequest, StatusResponse,
-};
+use proto_wire::control::{CreateJoinToken, ExecuteRequest, ExecuteResponse};
 use proto_wire::enroll::enroll_client::EnrollClient;
 use proto_wire::enroll::{JoinRequest, JoinResponse, RenewRequest};
+use proto_wire::status::{ClusterDetails, FleetStatus, GetFleetStatusRequest};
 use rcgen::{CertificateParams, KeyPair};
 use tests_tools::fleet::Fleet;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Response, Status};
 
-use crate::STEP_TIMEOUT;
+use crate::{STEP_TIMEOUT, status_client};
 
 /// The context with which the hub seals its CA key on disk.
 const AUTHORITY_KEY: &[u8] = b"drover ca key";
@@ -145,18 +143,18 @@ impl Hub {
     }
 
     /// Watches the status until it matches. On timeout the error includes the last status.
-    pub async fn status_until(&self, predicate: impl Fn(&StatusResponse) -> bool) -> Result<StatusResponse> {
-        let mut control = self.control(Some(&self.admin()))?;
-        let mut watch = control.watch(StatusRequest::default()).await?.into_inner();
+    pub async fn status_until(&self, predicate: impl Fn(&FleetStatus) -> bool) -> Result<FleetStatus> {
+        let request = GetFleetStatusRequest { follow: true, ..Default::default() };
+        let mut watch = self.status_client(Some(&self.admin()))?.get_fleet_status(request).await?.into_inner();
         let mut last = None;
         let wait = async {
-            while let Some(status) = watch.message().await? {
+            loop {
+                let status = status_client::next_status(&mut watch).await?;
                 if predicate(&status) {
                     return Ok(status);
                 }
                 last = Some(status);
             }
-            bail!("the watch ended")
         };
         match tokio::time::timeout(STEP_TIMEOUT, wait).await {
             Ok(found) => found,
@@ -164,10 +162,18 @@ impl Hub {
         }
     }
 
-    pub async fn cluster(&self, name: &str) -> Result<Cluster> {
-        let request = GetRequest { what: Some(What::Clusters(GetClusters {})), min_applied_index: 0 };
-        let items = self.control(Some(&self.admin()))?.get(request).await?.into_inner().clusters;
-        items.into_iter().find(|info| info.cluster == name).with_context(|| format!("no cluster {name}"))
+    pub fn status_client(&self, credentials: Option<&Credentials>) -> Result<status_client::Client> {
+        self.channel(credentials).map(status_client::Client::new)
+    }
+
+    pub async fn cluster(&self, name: &str) -> Result<ClusterDetails> {
+        let clusters = self.status_until(|_| true).await?.clusters;
+        clusters.into_iter().find(|cluster| cluster.name == name).with_context(|| format!("no cluster {name}"))
+    }
+
+    /// The message of the cluster's hold; empty if it has none.
+    pub async fn hold(&self, cluster: &str) -> Result<String> {
+        Ok(self.cluster(cluster).await?.hold.unwrap_or_default().message)
     }
 
     /// Executes a command as the first administrator.

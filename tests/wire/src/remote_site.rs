@@ -7,10 +7,8 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use hub_server::identity::Context;
 use proto_wire::compress::compress;
-use proto_wire::control::control_client::ControlClient;
-use proto_wire::control::{Bundle, StatusRequest, StatusResponse};
+use proto_wire::status::{DeploymentDetails, FleetStatus, GetFleetStatusRequest, SyncState};
 use tests_tools::fleet::{Backend, Fleet};
-use tonic::transport::Channel;
 
 use crate::hub::{Credentials, channel};
 use crate::link::{Link, Shape};
@@ -57,7 +55,7 @@ pub struct RemoteSite {
     pub content_bytes: u64,
     pub fleet: Fleet,
     /// Does not use the link.
-    control: ControlClient<Channel>,
+    client: status_client::Client,
     objects: u64,
     head: String,
 }
@@ -85,9 +83,9 @@ impl RemoteSite {
         }
         let head = fleet.repo.commit("initial commit")?;
         fleet.start_hub()?;
-        let control = ControlClient::new(channel(&context, &direct, Some(&admin))?);
+        let client = status_client::Client::new(channel(&context, &direct, Some(&admin))?);
         let content_bytes = compress(content.as_bytes(), None)?.len() as u64;
-        let site = Self { link, content_bytes, fleet, control, objects: objects.len() as u64, head };
+        let site = Self { link, content_bytes, fleet, client, objects: objects.len() as u64, head };
         site.wait_published().await?;
         Ok(site)
     }
@@ -132,25 +130,26 @@ impl RemoteSite {
     }
 
     async fn wait_published(&self) -> Result<()> {
-        let is_published = |status: StatusResponse| status.sources.iter().any(|source| source.commit == self.head);
+        let is_published = |status: FleetStatus| status.sources.iter().any(|source| source.commit == self.head);
         poll_until("the commit is published", async || Ok(is_published(self.status().await?))).await
     }
 
     /// Waits until the spoke reports every object of the newest commit as applied.
     async fn wait_applied(&self) -> Result<()> {
-        let is_applied = |bundle: &&Bundle| bundle.commit == self.head && bundle.sync == "Applied";
+        let is_applied =
+            |bundle: &&DeploymentDetails| bundle.newest_commit == self.head && bundle.sync() == SyncState::Applied;
         let all_applied = async || {
             let status = self.status().await?;
             let stored = status.clusters.iter().filter(|cluster| cluster.acked_generation == cluster.generation);
-            let applied = stored.flat_map(|cluster| &cluster.bundles).filter(is_applied);
-            Ok(applied.map(|bundle| bundle.objects).sum::<u64>() == self.objects)
+            let applied = stored.flat_map(|cluster| &cluster.deployments).filter(is_applied);
+            Ok(applied.map(|bundle| u64::from(bundle.objects)).sum::<u64>() == self.objects)
         };
         let waited = poll_until("the spoke has applied every object", all_applied).await;
         waited.with_context(|| format!("{:?}\n{}", self.link.traffic(), self.fleet.spoke_log(CLUSTER)))
     }
 
-    async fn status(&self) -> Result<StatusResponse> {
-        Ok(self.control.clone().status(StatusRequest::default()).await?.into_inner())
+    async fn status(&self) -> Result<FleetStatus> {
+        status_client::fleet_status(&mut self.client.clone(), GetFleetStatusRequest::default()).await
     }
 }
 

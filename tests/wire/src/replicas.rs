@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
 use tests_tools::fleet::{Fleet, WAIT, run, wait_for, wait_for_value};
 use tests_tools::process::{self, Process};
-use tests_tools::sys;
+use tests_tools::{prometheus, sys};
 
 use crate::faults::{FaultConfig, Faults};
 use crate::history::History;
@@ -177,6 +177,15 @@ impl Replicas {
         Ok(())
     }
 
+    /// Writes an unencrypted backup into the fleet's folder.
+    pub fn back_up(&self, name: &str) -> Result<()> {
+        let path = self.fleet.dir().join(name).display().to_string();
+        // The CLI of an earlier release has no such flag.
+        let flag =
+            self.fleet.drover(&["hub", "backup", "--help"])?.contains("--unencrypted").then_some("--unencrypted");
+        self.fleet.drover(&Vec::from_iter(["hub", "backup", &path].into_iter().chain(flag))).map(drop)
+    }
+
     /// Destroys three replicas, restores the first from a backup, and adds the others again on their ports.
     pub fn restore_all(&mut self, backup: &Path) -> Result<()> {
         self.start_restore(backup)?;
@@ -266,7 +275,7 @@ impl Replicas {
         let audit: Json = serde_json::from_str(&self.fleet.drover(&["get", "audit", "-o", "json"])?)?;
         let lines = audit["audit"].as_array().cloned().unwrap_or_default();
         for description in written {
-            let count = lines.iter().filter(|line| line["why"] == description.as_str()).count();
+            let count = lines.iter().filter(|line| line["reason"] == description.as_str()).count();
             ensure!(count == 1, "{description} appears {count} times in the audit log");
         }
         for cluster in clusters {
@@ -288,6 +297,15 @@ impl Replicas {
             return self.fleet.hub_log();
         }
         self.others.get(&number).and_then(|process| std::fs::read_to_string(process.log()).ok()).unwrap_or_default()
+    }
+
+    /// Waits until `/readyz` answers 200, as Kubernetes does during a rolling update. The replica needs `--metrics`.
+    pub fn wait_ready(&self, number: usize) -> Result<()> {
+        let line = || self.log(number).lines().find(|line| line.contains("\"ready\":true")).map(str::to_owned);
+        let line = wait_for_value("the replica to start", || Ok(line()), Option::is_some)?;
+        let started: Json = serde_json::from_str(&line.unwrap_or_default())?;
+        let url = format!("http://{}/readyz", started["metrics"].as_str().context("the replica has no --metrics")?);
+        wait_for(&format!("replica {number} to be ready"), || Ok(prometheus::get(&url)?.0 == 200))
     }
 
     /// The concatenated logs of all processes, across restarts.
@@ -313,7 +331,13 @@ impl Replicas {
         let text = String::from_utf8_lossy(&output.stdout);
         let response: Json =
             serde_json::from_str(&text).context(String::from_utf8_lossy(&output.stderr).into_owned())?;
-        Ok(response["replicas"].as_array().cloned().unwrap_or_default())
+        let mut replicas = response["replicas"].as_array().cloned().unwrap_or_default();
+        // The upgrade tests also run the CLI of 0.1.0, which has other names for these.
+        for replica in replicas.iter_mut().filter(|replica| replica.get("reachable").is_none()) {
+            replica["reachable"] = replica["answers"].take();
+            replica["applied_index"] = replica["entry"].take();
+        }
+        Ok(replicas)
     }
 
     /// Waits until the list of replicas matches.
@@ -351,7 +375,7 @@ impl Replicas {
 
     /// Waits until all replicas respond and have applied the same entries.
     pub fn wait_converged(&self) -> Result<()> {
-        let entry = |replica: &Json| replica["entry"].as_u64().filter(|_| replica["answers"] == true);
+        let entry = |replica: &Json| replica["applied_index"].as_u64().filter(|_| replica["reachable"] == true);
         let is_converged = |replicas: &[Json]| {
             let first = replicas.first().and_then(entry);
             first.is_some() && replicas.iter().all(|replica| entry(replica) == first)
@@ -361,7 +385,7 @@ impl Replicas {
 
     /// Waits for a leader and returns its replica number.
     pub fn leader(&self) -> Result<usize> {
-        let is_leader = |replica: &Json| replica["role"] == "leader" && replica["answers"] == true;
+        let is_leader = |replica: &Json| replica["role"] == "leader" && replica["reachable"] == true;
         let members = self.wait_for("a leader is elected", |replicas| replicas.iter().any(is_leader))?;
         let address = members
             .iter()

@@ -77,7 +77,7 @@ impl Spoke {
             cluster_uid: format!("uid-of-{cluster}"),
             rules: RULES,
             version: "test".into(),
-            queries: Capabilities { kinds: [QueryKind::Diff].into(), is_legacy: true },
+            queries: Capabilities { kinds: [QueryKind::Diff].into() },
             interrupted: Default::default(),
             backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: suspend::VERSION,

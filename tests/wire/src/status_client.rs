@@ -7,7 +7,8 @@ use hub_server::identity::Context;
 use prost::Message as _;
 use proto_wire::status::status_service_client::StatusServiceClient;
 use proto_wire::status::{
-    BundleDeployment, Cluster, ResourceKind, Rollout, Source, Stage, WatchRequest, WatchResponse,
+    BundleDeployment, Cluster, FleetStatus, GetFleetStatusRequest, GetFleetStatusResponse, ResourceKind, Rollout,
+    Source, Stage, WatchRequest, WatchResponse,
 };
 use tokio::time::timeout;
 use tonic::Streaming;
@@ -27,6 +28,22 @@ pub fn channel(context: &Context, address: &str) -> Result<Channel> {
 
 pub fn client(context: &Context, address: &str) -> Result<Client> {
     channel(context, address).map(Client::new)
+}
+
+pub async fn fleet_status(client: &mut Client, request: GetFleetStatusRequest) -> Result<FleetStatus> {
+    next_status(&mut client.get_fleet_status(request).await?.into_inner()).await
+}
+
+/// Joins the parts of the stream's next status.
+pub async fn next_status(stream: &mut Streaming<GetFleetStatusResponse>) -> Result<FleetStatus> {
+    let mut status = FleetStatus::default();
+    loop {
+        let message = stream.message().await?.context("the stream ended before the status was complete")?;
+        status.merge(message.part.unwrap_or_default().encode_to_vec().as_slice())?;
+        if message.complete {
+            return Ok(status);
+        }
+    }
 }
 
 /// The result of applying a watch's messages in order.

@@ -14,7 +14,6 @@ use proto_wire::control::RevokeCluster;
 use proto_wire::control::execute_request::Command;
 
 use crate::client::Client;
-use crate::fleet::get;
 
 #[derive(Subcommand)]
 pub enum Action {
@@ -25,9 +24,6 @@ pub enum Action {
     Join(Box<join::Arguments>),
     /// Create a token that lets spokes join the fleet
     JoinToken(join_token::Arguments),
-    /// List clusters
-    #[command(hide = true)]
-    List(get::ClusterArguments),
     /// Remove a cluster from the fleet; by default its workloads keep running
     ///
     /// Delete the cluster's declaration from Git first. On removal, the spoke strips Drover's labels, annotations and
@@ -53,7 +49,6 @@ pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
         Action::Join(arguments) => Box::pin(join::run(client, *arguments)).await,
         Action::JoinToken(arguments) => join_token::run(client, arguments).await,
         Action::RevokeToken(arguments) => join_token::revoke(client, arguments).await,
-        Action::List(arguments) => get::run(client, get::Resource::Clusters(arguments)).await,
         Action::Remove(arguments) => remove::run(client, arguments).await,
         Action::Replace(arguments) => replace::run(client, arguments).await,
         Action::Revoke(arguments) => {

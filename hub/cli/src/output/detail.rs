@@ -88,12 +88,8 @@ pub struct Diff {
     pub objects: Vec<DiffObject>,
     /// Number of objects that match the desired state.
     pub in_sync: u64,
-    /// Deprecated: use `in_sync`.
-    pub same: u64,
     /// Number of objects that were not checked because the object or time limit was reached.
     pub unchecked: u64,
-    /// Deprecated: use `unchecked`.
-    pub unseen: u64,
     /// A release or rollback that the cluster does not have yet, and that was not compared; otherwise null.
     pub waiting: Option<WaitingRelease>,
 }
@@ -134,8 +130,6 @@ pub struct DiffField {
     pub live: Option<String>,
     /// Desired value, in the same format; null if the field would be removed.
     pub desired: Option<String>,
-    /// Deprecated: use `desired`.
-    pub bound: Option<String>,
 }
 
 impl From<&wire::VariableOrigin> for Variable {
@@ -170,9 +164,7 @@ impl Diff {
             variant: non_empty(&response.variant),
             objects: response.objects.into_iter().map(DiffObject::from).collect(),
             in_sync: response.in_sync.into(),
-            same: response.in_sync.into(),
             unchecked: response.unchecked.into(),
-            unseen: response.unchecked.into(),
             waiting: response.waiting.map(|wire::WaitingRelease { commit, queued, message }| WaitingRelease {
                 commit: non_empty(&commit),
                 queued,
@@ -190,12 +182,7 @@ impl From<wire::ObjectDiff> for DiffObject {
             wire::ChangeKind::Changed => "fields",
             wire::ChangeKind::Unspecified => "unknown",
         };
-        let field = |diff: wire::FieldDiff| DiffField {
-            pointer: diff.pointer,
-            live: diff.live,
-            bound: diff.desired.clone(),
-            desired: diff.desired,
-        };
+        let field = |diff: wire::FieldDiff| DiffField { pointer: diff.pointer, live: diff.live, desired: diff.desired };
         Self {
             object: diff.object,
             change: change.into(),

@@ -135,8 +135,6 @@ pub struct Hold {
     pub wave: Option<String>,
     /// For kinds wave and failed, the wave that is running or has failed; otherwise null.
     pub blocking_wave: Option<String>,
-    /// Deprecated: use `blocking_wave`.
-    pub behind: Option<String>,
     /// For kind slot, how many clusters may update at the same time; otherwise null.
     pub slots: Option<u64>,
     /// For kinds dependency and owner, the full name of the other bundle; otherwise null.
@@ -473,7 +471,6 @@ impl From<&wire::Hold> for Hold {
             by: non_empty(&hold.actor),
             wave: non_empty(&hold.wave),
             blocking_wave: non_empty(&hold.blocking_wave),
-            behind: non_empty(&hold.blocking_wave),
             slots: non_zero(hold.max_concurrent.into()),
             bundle: non_empty(&hold.bundle),
             message: hold.message.clone(),

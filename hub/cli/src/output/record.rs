@@ -56,16 +56,10 @@ pub struct Audit {
     /// The name in the operator's certificate, cluster:NAME for a management cluster, or drover-hub for the hub's own
     /// actions.
     pub actor: String,
-    /// Deprecated: use `actor`.
-    pub who: String,
     /// Description of the action.
     pub action: String,
-    /// Deprecated: use `action`.
-    pub what: String,
     /// The operator's `--reason`; null if none was given.
     pub reason: Option<String>,
-    /// Deprecated: use `reason`.
-    pub why: Option<String>,
     /// `at`, for relative times in the table.
     #[serde(skip)]
     pub unix_millis: u64,
@@ -113,12 +107,8 @@ pub struct Replica {
     pub role: String,
     /// Whether it is reachable from the replica that served the request.
     pub reachable: bool,
-    /// Deprecated: use `reachable`.
-    pub answers: bool,
     /// Index of the last log entry that it has applied; null if unknown.
     pub applied_index: Option<u64>,
-    /// Deprecated: use `applied_index`.
-    pub entry: Option<u64>,
     /// Number of spokes connected to it.
     pub clusters: u64,
     /// Why a learner cannot become a voter, and the next step; otherwise null.
@@ -148,9 +138,7 @@ impl From<wire::Replica> for Replica {
             address: non_empty(&replica.peer_address).or_else(|| non_empty(&replica.address)),
             role: role.to_owned(),
             reachable: replica.reachable,
-            answers: replica.reachable,
             applied_index,
-            entry: applied_index,
             clusters: replica.clusters.into(),
             not_voting_reason: non_empty(&replica.not_voting_reason),
             level: Some(replica.level).filter(|level| *level > 0),
@@ -181,12 +169,9 @@ impl From<wire::AuditRecord> for Audit {
     fn from(entry: wire::AuditRecord) -> Self {
         Self {
             at: rfc3339(millis(entry.time)),
-            who: entry.actor.clone(),
             actor: entry.actor,
-            what: entry.action,
             action: entry.message,
             reason: non_empty(&entry.reason),
-            why: non_empty(&entry.reason),
             unix_millis: millis(entry.time),
         }
     }
@@ -201,15 +186,13 @@ pub struct Recovery {
     pub state: Option<String>,
     /// Number of joined clusters that have not reported their current state yet.
     pub unreported_clusters: u64,
-    /// Deprecated: use `unreported_clusters`.
-    pub uncounted: u64,
 }
 
 impl From<wire::Recovery> for Recovery {
     fn from(recovery: wire::Recovery) -> Self {
         let (since, state) = (rfc3339(millis(recovery.start_time)), rfc3339(millis(recovery.state_time)));
         let unreported_clusters = recovery.unreported_clusters.into();
-        Self { since, state, unreported_clusters, uncounted: unreported_clusters }
+        Self { since, state, unreported_clusters }
     }
 }
 

@@ -54,18 +54,12 @@ pub struct Rollout {
     pub errors_with_hints: Vec<ErrorCount>,
     /// Who paused or aborted the rollout, and why; otherwise null.
     pub stopped_by: Option<Attribution>,
-    /// Deprecated: use `stopped_by`.
-    pub said: Option<Attribution>,
     /// The wave that exceeded its failure budget; otherwise null.
     pub failed_wave: Option<String>,
     /// Whether this rollout is a rollback.
     pub is_rollback: bool,
-    /// Deprecated: use `is_rollback`.
-    pub back: bool,
     /// Whether a newer change is queued behind this rollout.
     pub has_queued: bool,
-    /// Deprecated: use `has_queued`.
-    pub next: bool,
     /// The release that the bundle is pinned to; null if it follows Git.
     pub pinned: Option<String>,
     /// Who pinned the bundle, and why; otherwise null.
@@ -74,8 +68,6 @@ pub struct Rollout {
     pub expedited: Option<Attribution>,
     /// Whether the policy continues the rollout despite failures (onFailure: continue).
     pub continues_on_failure: bool,
-    /// Deprecated: use `continues_on_failure`.
-    pub continues: bool,
     /// Whether the hub has stopped starting updates because it may itself be the reason that many clusters are not
     /// reporting.
     pub impaired: bool,
@@ -83,8 +75,6 @@ pub struct Rollout {
     pub clusters: u64,
     /// Number of clusters that are Applied and Healthy on the release.
     pub healthy: u64,
-    /// Deprecated: use `healthy`.
-    pub well: u64,
     /// Number of clusters that are failed now. The waves also count those that have recovered.
     pub failed: u64,
     /// Waves and their groups, in rollout order.
@@ -121,12 +111,8 @@ pub struct Rollout {
 pub struct Attribution {
     /// The name in the operator's certificate.
     pub actor: String,
-    /// Deprecated: use `actor`.
-    pub who: String,
     /// The reason given; null if there is none.
     pub reason: Option<String>,
-    /// Deprecated: use `reason`.
-    pub why: Option<String>,
 }
 
 /// A wave, or one group within a wave.
@@ -138,24 +124,16 @@ pub struct Wave {
     pub wave: u32,
     /// One of: pending, awaiting_approval, running, soaking, paused, failed, aborted, done.
     pub status: String,
-    /// Deprecated: use `status`. One of: "later", "approval", "under way", "soaks", "stopped", "done".
-    pub state: String,
     /// Remaining soak time in seconds; 0 if the wave is not soaking.
     pub soak_remaining_secs: u64,
-    /// Deprecated: use `soak_remaining_secs`.
-    pub soaks_secs: u64,
     /// Number of clusters that may update at the same time.
     pub slots: u64,
     /// Number of clusters in the wave.
     pub clusters: u64,
     /// Number of clusters that are Applied and Healthy on the release.
     pub healthy: u64,
-    /// Deprecated: use `healthy`.
-    pub well: u64,
     /// Number of clusters that have the release but are not Applied and Healthy yet.
     pub updating: u64,
-    /// Deprecated: use `updating`.
-    pub under_way: u64,
     /// Number of the updating clusters that report a failure; absent if there are none.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub failing: u64,
@@ -166,12 +144,8 @@ pub struct Wave {
     pub recovered: u64,
     /// Number of clusters that are not reporting.
     pub offline: u64,
-    /// Deprecated: use `offline`.
-    pub silent: u64,
     /// Number of clusters that are waiting for a maintenance window.
     pub awaiting_window: u64,
-    /// Deprecated: use `awaiting_window`.
-    pub shut: u64,
     /// Number of clusters that are blocked by the deletion guard.
     pub held: u64,
     /// When the wave started; null if it has not.
@@ -188,12 +162,8 @@ pub struct Wave {
     pub approvers: Vec<Attribution>,
     /// Up to 20 clusters that have failed, are updating or are blocking the wave.
     pub issues: Vec<ClusterIssue>,
-    /// Deprecated: use `issues`.
-    pub troubles: Vec<ClusterIssue>,
     /// Number of such clusters that are not listed.
     pub issues_more: u64,
-    /// Deprecated: use `issues_more`.
-    pub troubles_more: u64,
     /// Why a metric gate holds or failed the wave; absent otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metric_gate: Option<String>,
@@ -261,14 +231,10 @@ pub struct PastRollout {
     pub commit: Option<String>,
     /// Whether the rollout was a rollback.
     pub is_rollback: bool,
-    /// Deprecated: use `is_rollback`.
-    pub back: bool,
     /// One of: running, superseded, failed, paused, aborted, done.
     pub state: String,
     /// Who paused or aborted the rollout, and why; otherwise null.
     pub stopped_by: Option<Attribution>,
-    /// Deprecated: use `stopped_by`.
-    pub said: Option<Attribution>,
     /// Whether a rollback undid this rollout in all clusters.
     pub rolled_back: bool,
     /// Who requested this rollback, or the one that undid this rollout, and why; null if it was automatic or is not
@@ -278,8 +244,6 @@ pub struct PastRollout {
     pub ended: Option<String>,
     /// Number of clusters that it updated.
     pub updated: u64,
-    /// Deprecated: use `updated`.
-    pub moved: u64,
     /// The waves that started.
     pub waves: Vec<PastWave>,
     /// Up to 50 clusters that failed.
@@ -424,7 +388,7 @@ impl From<status::GetCommitStatusResponse> for CommitStatus {
 
 impl From<status::Attribution> for Attribution {
     fn from(status::Attribution { actor, reason }: status::Attribution) -> Self {
-        Self { who: actor.clone(), actor, why: non_empty(&reason), reason: non_empty(&reason) }
+        Self { actor, reason: non_empty(&reason) }
     }
 }
 
@@ -451,32 +415,24 @@ impl From<status::Wave> for Wave {
             title: wave.title,
             wave: wave.index + 1,
             status: state.name(),
-            state: state.deprecated_name().into(),
             soak_remaining_secs,
-            soaks_secs: soak_remaining_secs,
             slots: wave.max_concurrent.into(),
             clusters: wave.clusters.into(),
             healthy: wave.healthy.into(),
-            well: wave.healthy.into(),
             updating: wave.updating.into(),
-            under_way: wave.updating.into(),
             failing: wave.failing.into(),
             failed: wave.failed.into(),
             recovered: wave.recovered.into(),
             offline: wave.offline.into(),
-            silent: wave.offline.into(),
             awaiting_window: wave.awaiting_window.into(),
-            shut: wave.awaiting_window.into(),
             held: wave.held.into(),
             began: rfc3339(millis(wave.start_time)),
             approved: wave.approved_by.map(Into::into),
             needs_approval: wave.needs_approval,
             approvals_required: Some(wave.approvals_required).filter(|count| *count > 0),
             approvers: wave.approvers.into_iter().map(Into::into).collect(),
-            troubles: issues.clone(),
             issues,
             issues_more: wave.issues_omitted.into(),
-            troubles_more: wave.issues_omitted.into(),
             metric_gate: non_empty(&wave.metric_gate),
         }
     }
@@ -493,22 +449,17 @@ impl From<status::RolloutDetails> for Rollout {
             number: rollout.number,
             release: rollout.release,
             commit: non_empty(&rollout.commit),
-            said: rollout.stopped_by.clone().map(Into::into),
             stopped_by: rollout.stopped_by.map(Into::into),
             failed_wave: non_empty(&rollout.failed_wave),
             is_rollback: rollout.is_rollback,
-            back: rollout.is_rollback,
             has_queued: rollout.has_queued,
-            next: rollout.has_queued,
             pinned: non_empty(&rollout.pinned),
             pinned_by: rollout.pinned_by.map(Into::into),
             expedited: rollout.expedited_by.map(Into::into),
             continues_on_failure: rollout.continues_on_failure,
-            continues: rollout.continues_on_failure,
             impaired: rollout.impaired,
             clusters: rollout.clusters.into(),
             healthy: rollout.healthy_clusters.into(),
-            well: rollout.healthy_clusters.into(),
             failed: rollout.failed_clusters.into(),
             waves: rollout.waves.into_iter().map(Into::into).collect(),
             not_rolled_back: rollout.not_rolled_back.into_iter().map(Into::into).collect(),
@@ -543,14 +494,11 @@ impl From<status::PastRollout> for PastRollout {
             release: past.release,
             commit: non_empty(&past.commit),
             is_rollback: past.is_rollback,
-            back: past.is_rollback,
-            said: past.stopped_by.clone().map(Into::into),
             stopped_by: past.stopped_by.map(Into::into),
             rolled_back: false,
             rolled_back_by: past.requested_by.map(Into::into),
             ended: rfc3339(millis(past.end_time)),
             updated: past.updated_clusters.into(),
-            moved: past.updated_clusters.into(),
             waves: past.waves.into_iter().map(wave).collect(),
             failed: past.failed.into_iter().map(Into::into).collect(),
             failed_more: past.failed_omitted.into(),

@@ -9,17 +9,9 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use crate::client::Client;
-use crate::fleet::get;
-use crate::output::list::ListOutput;
 
 #[derive(Subcommand)]
 pub enum Action {
-    /// List Git sources
-    #[command(hide = true)]
-    List {
-        #[command(flatten)]
-        output: ListOutput,
-    },
     /// Fetch a source now, and print the commit that was found
     ///
     /// Exits with 1 if the fetch fails or the commit needs approval, and with 3 if the fetch is still running.
@@ -30,7 +22,6 @@ pub enum Action {
 
 pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
     match action {
-        Action::List { output } => get::run(client, get::Resource::Sources { output }).await,
         Action::Refresh(arguments) => refresh::run(client, arguments).await,
         Action::Approve(arguments) => approve::run(client, arguments).await,
     }

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::spec::May;
 use hub_desired::source::catalog::{self, Cache, Parsed};
@@ -38,7 +37,7 @@ fn fleet(bindings: &str) -> Fleet {
     let mut fleet = Fleet::new("h");
     let declared = ["eu", "us"].map(|name| (name.to_owned(), BTreeMap::from([("region".to_owned(), name.to_owned())])));
     let declare = Command::Declare { source: "main".into(), declared: declared.into(), undeclared: BTreeSet::new() };
-    apply(&mut fleet, 0, vec![Command::Level(Feature::Access.level()), declare]).unwrap();
+    apply(&mut fleet, 0, vec![declare]).unwrap();
     for (name, clusters) in [("a/eu", &[0_u32][..]), ("a/us", &[1]), ("a/both", &[0, 1]), ("b/eu", &[0])] {
         let pair = Pair { variant: Digest::default(), variables: Digest::default() };
         let pair = fleet.edit_for_test().pairs.intern(pair);
@@ -47,7 +46,7 @@ fn fleet(bindings: &str) -> Fleet {
     }
     let parsed = parse(bindings, None, None);
     assert_eq!(parsed.defects, []);
-    let commands = binding_changes(&fleet, &parsed.catalog).unwrap();
+    let commands = binding_changes(&fleet, &parsed.catalog);
     apply(&mut fleet, 0, commands).unwrap();
     fleet
 }
@@ -144,7 +143,7 @@ fn scopes_add_up_but_never_to_the_whole_fleet() {
 }
 
 #[test]
-fn revocation_covers_what_was_issued_until_then_and_waits_for_the_level() {
+fn revocation_covers_what_was_issued_until_then() {
     let revoke = Command::Operator(OperatorRequest {
         groups: Vec::new(),
         request: "r".into(),
@@ -155,9 +154,6 @@ fn revocation_covers_what_was_issued_until_then_and_waits_for_the_level() {
             id: None,
         }),
     });
-    let mut old = Fleet::new("h");
-    assert!(apply(&mut old, 0, vec![revoke.clone()]).unwrap_err().to_string().contains("upgrade all replicas"));
-    assert_eq!(binding_changes(&old, &parse(&document("first", "admin", ""), None, None).catalog), None);
     let mut fleet = fleet("");
     apply(&mut fleet, 5_000, vec![revoke]).unwrap();
     let is_valid = |kind, issued| authorize(&fleet, &principal(kind, issued), Action::Identify, 9_000).is_ok();
@@ -188,9 +184,7 @@ fn a_workload_gets_only_the_bindings_whose_claims_it_has() {
     let text = workload_binding("plan", "planner", &subject("repository_id: '7'"))
         + &workload_binding("release", "operator", &subject("repository_id: '7', ref: main"));
     let (mut fleet, catalog) = (fleet(""), parse(&text, None, None).catalog);
-    assert_eq!(binding_changes(&fleet, &catalog), Some(Vec::new()), "an older replica could not store them");
-    apply(&mut fleet, 0, vec![Command::Level(Feature::Workloads.level())]).unwrap();
-    let commands = binding_changes(&fleet, &catalog).unwrap();
+    let commands = binding_changes(&fleet, &catalog);
     apply(&mut fleet, 0, commands).unwrap();
     let sign_in = |audience: &str, repository: u32, reference: &str| {
         let claims = serde_json::json!({"iss": "https://ci.example", "aud": [audience], "repository_id": repository, "ref": reference});

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
@@ -73,8 +72,6 @@ pub struct ClusterChanges {
 
 /// Reports are about the assignments in `before`, which the same entry may replace.
 pub(super) fn derive(before: &Fleet, entry: &Entry) -> Vec<ClusterChange> {
-    // Below this level, a cluster's commit is only inferred.
-    let knows_commits = before.supports(Feature::Revisions);
     let mut groups: BTreeMap<(&str, Reported, &str), Bits> = BTreeMap::new();
     for command in &entry.commands {
         let Command::Observe(reports) = command else { continue };
@@ -82,7 +79,7 @@ pub(super) fn derive(before: &Fleet, entry: &Entry) -> Vec<ClusterChange> {
             let Some(name) = reports.bundles.get(report.bundle as usize) else { continue };
             let Some(bundle) = before.bundles().get(name) else { continue };
             for state in entered(bundle, report).into_iter().flatten() {
-                let commit = before.delivery().assigned_commit(bundle, report.cluster).filter(|_| knows_commits);
+                let commit = before.delivery().assigned_commit(bundle, report.cluster);
                 groups.entry((name.as_str(), state, commit.unwrap_or_default())).or_default().0.insert(report.cluster);
             }
         }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_desired::feature::Feature;
 use proto_model::suspend::CLUSTER;
 
 use super::{Event, EventKind, source_of};
@@ -36,9 +35,7 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
 fn only_gains_built_in_soak(before: &Fleet, after: &Fleet, name: &str) -> bool {
     let (Some(old), Some(new)) = (before.bundles().get(name), after.bundles().get(name)) else { return false };
     let (goal, guard, Some(policy)) = new.goals.wanted() else { return false };
-    // Replicas of different versions must derive the same events.
-    after.supports(Feature::Applications)
-        && new.goals.promoted_from().is_none()
+    new.goals.promoted_from().is_none()
         && policy.has_built_in_waves()
         && (old.past.release(), old.declaration.path(), old.declaration.site_dependencies())
             == (new.past.release(), new.declaration.path(), new.declaration.site_dependencies())

@@ -16,7 +16,6 @@ mod turns;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::Guard;
 use imbl::ordmap::DiffItem;
 use proto_model::failure::Failure;
@@ -393,8 +392,7 @@ impl ProposalQueue {
                 self.all_dirty |= fleet.bundles().get(bundle).is_some_and(|bundle| !bundle.past.transfers().is_empty());
                 self.dirty.insert(bundle.clone());
             }
-            Command::Level(_)
-            | Command::SpokeRules { .. }
+            Command::SpokeRules { .. }
             | Command::Observing { .. }
             | Command::Freeze(_)
             | Command::PermitPolicies { .. } => self.all_dirty = true,
@@ -573,16 +571,14 @@ impl ProposalQueue {
 }
 
 fn must_set_clock(fleet: &Fleet, now: Reading) -> bool {
-    now.trust == Trust::Confirmed && is_log_ahead(fleet, now.unix_millis) && fleet.supports(Feature::HubRecords)
+    now.trust == Trust::Confirmed && is_log_ahead(fleet, now.unix_millis)
 }
 
 /// Tells the log whether it can rely on the time of the entries that follow.
 fn change_of_trust(fleet: &Fleet, trust: Trust) -> Option<Command> {
     match (trust == Trust::Confirmed, fleet.is_time_in_doubt()) {
         (true, true) => Some(Command::ConfirmClock),
-        (false, false) if fleet.supports(Feature::Decisions) => {
-            Some(Command::DoubtClock { since_unix_millis: fleet.at_unix_millis() })
-        }
+        (false, false) => Some(Command::DoubtClock { since_unix_millis: fleet.at_unix_millis() }),
         _ => None,
     }
 }
@@ -663,8 +659,7 @@ fn failure_causes(
                     failures.explaining(fleet, facts, name, bundle)
                 }),
             };
-        let has_fields = fleet.supports(Feature::Decisions);
-        Some((cluster, if has_fields { cause.into() } else { StoredFailure::short_sentence(&cause) }))
+        Some((cluster, cause.into()))
     };
     failed.flatten().take(FAILED_NAMED_MAX).filter_map(stored).collect()
 }
@@ -682,12 +677,9 @@ pub fn changes_fleet(fleet: &Fleet, cluster: &str, session: SessionId, report: &
     observe(fleet, cluster, session, report).is_some()
 }
 
-/// The clusters and bundles for which [`changes_fleet`] may give another answer than in `before`; `None` for all.
+/// The clusters and bundles for which [`changes_fleet`] may give another answer than in `before`.
 #[must_use]
-pub fn affected_reports<'a>(before: &'a Fleet, now: &'a Fleet) -> Option<Vec<(&'a str, &'a str)>> {
-    if before.level() != now.level() {
-        return None;
-    }
+pub fn affected_reports<'a>(before: &'a Fleet, now: &'a Fleet) -> Vec<(&'a str, &'a str)> {
     let mut affected = Vec::new();
     for change in before.clusters().diff(now.clusters()) {
         let name = match change {
@@ -708,7 +700,7 @@ pub fn affected_reports<'a>(before: &'a Fleet, now: &'a Fleet) -> Option<Vec<(&'
             affected.extend(clusters.map(|cluster| (&**cluster, &**name)));
         }
     }
-    Some(affected)
+    affected
 }
 
 /// The change that a report makes to `Fleet`. `None` if it changes nothing, is not about the current assignment, or is
@@ -723,10 +715,10 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
     // Only a removal clears this flag, so a report without it changes nothing.
     let is_installed = report.installed || bundle.reports.installed().contains(number);
     let flags = u8::from(report.drifted) | u8::from(report.suspended) << 1 | u8::from(is_installed) << 2;
-    let is_crashing = report.has_crashing_update() && fleet.supports(Feature::Relapses);
-    let is_reverted = report.has_reason(ProblemReason::CutOff) && fleet.supports(Feature::CutOffReverts);
+    let is_crashing = report.has_crashing_update();
+    let is_reverted = report.has_reason(ProblemReason::CutOff);
     let flags = flags | u8::from(is_crashing) << 3 | u8::from(is_reverted) << 4;
-    let verdict = crate::state::verdict_flags(&report.release, fleet.level());
+    let verdict = crate::state::Verdicts::flags_of(&report.release);
     let status = Observed(report.sync, report.health, u16::from(flags) | verdict);
     let observation = |status| Some(Observation { cluster: number, bundle: 0, generation: report.generation, status });
     if let Some(pair) = fleet.assigned(bundle, number) {

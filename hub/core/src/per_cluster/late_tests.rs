@@ -24,8 +24,8 @@ struct Hub {
 }
 
 impl Hub {
-    fn new(level: u32) -> Self {
-        let mut fleet = Fleet::at_level("h", level);
+    fn new() -> Self {
+        let mut fleet = Fleet::new("h");
         let source = Command::Source {
             source: "main".into(),
             url: "/r".into(),
@@ -121,7 +121,7 @@ fn rendering() -> Rendering {
 
 #[test]
 fn each_set_is_checked_once_before_its_clusters_get_content() {
-    let mut hub = Hub::new(hub_desired::feature::LEVEL);
+    let mut hub = Hub::new();
     assert_eq!(hub.declare(["a", "b", "b", "pilot"]).publish(), "held");
     assert_eq!(hub.requested.len(), 3);
     assert_eq!(hub.check("a").publish(), "run unchecked unchecked unchecked");
@@ -142,12 +142,10 @@ fn each_set_is_checked_once_before_its_clusters_get_content() {
 }
 
 #[test]
-fn goals_from_before_the_upgrade_stay_until_they_are_checked() {
-    let mut hub = Hub::new(9);
+fn published_goals_stay_until_a_new_leader_has_checked_them() {
+    let mut hub = Hub::new();
     hub.declare(["a", "b"]).publish();
-    assert_eq!(hub.check("a").publish(), "held", "an old replica knows no unchecked goal");
-    assert_eq!(hub.check("b").publish(), "run run");
-    hub.fleet.edit_for_test().level = hub_desired::feature::LEVEL;
+    assert_eq!(hub.check("a").check("b").publish(), "run run");
     hub.renderings = Renderings::default();
     assert_eq!(hub.declare(["a", "pilot"]).publish(), "run run");
     assert_eq!(hub.check("a").publish(), "run run");
@@ -156,7 +154,7 @@ fn goals_from_before_the_upgrade_stay_until_they_are_checked() {
 
 #[test]
 fn a_large_bundle_waits_for_its_checks_too() {
-    let mut hub = Hub::new(hub_desired::feature::LEVEL);
+    let mut hub = Hub::new();
     assert_eq!(hub.declare(0..1_001).publish(), "held");
     assert!(hub.requested.iter().any(RenderInput::is_late_check));
 }

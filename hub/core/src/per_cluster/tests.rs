@@ -17,8 +17,8 @@ use crate::state::command::Command;
 const POLICY: &str = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\n\
                       spec: {waves: [{selector: {matchLabels: {name: c}}}, {}]}\n";
 
-fn fleet(level: u32) -> Fleet {
-    let mut fleet = Fleet::at_level("h", level);
+fn fleet() -> Fleet {
+    let mut fleet = Fleet::new("h");
     let (url, reference, path) = ("/r".into(), "main".into(), String::new());
     assert!(fleet.try_command(&Command::Source { source: "main".into(), url, reference, path, verified: false }));
     let declared = ["a", "b", "c"].map(|name| (name.to_owned(), [("name".to_owned(), name.to_owned())].into()));
@@ -92,7 +92,7 @@ fn held(ready: u8, requested: &str) -> String {
 
 #[test]
 fn publishes_with_the_first_cluster_and_fills_only_what_was_promised() {
-    let fleet = &mut fleet(hub_desired::feature::LEVEL);
+    let fleet = &mut fleet();
     assert_eq!(publish(fleet, "1", &[]), held(0, "c, a, b"));
     assert_eq!(publish(fleet, "1", &["c"]), "goal, a, b");
     assert_eq!(publish(fleet, "1", &["c", "a"]), "fill 1, b");
@@ -104,9 +104,8 @@ fn publishes_with_the_first_cluster_and_fills_only_what_was_promised() {
 }
 
 #[test]
-fn waits_for_all_clusters_while_a_replica_is_old() {
-    let fleet = &mut fleet(8);
+fn joined_clusters_are_rendered_first() {
+    let fleet = &mut fleet();
     fleet.edit_for_test().clusters.get_mut("b").unwrap().key = Some(Digest::default());
-    assert_eq!(publish(fleet, "1", &["c"]), held(1, "b, a"), "joined clusters come first");
-    assert_eq!(publish(fleet, "1", &["a", "b", "c"]), "goal");
+    assert_eq!(publish(fleet, "1", &["c"]), "goal, b, a");
 }

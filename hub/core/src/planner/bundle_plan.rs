@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use hub_desired::removals::Removals;
 use hub_desired::source::catalog::Guard;
@@ -288,7 +287,7 @@ impl<'a> BundlePlan<'a> {
     }
 
     /// The observing clusters that have a withdrawn release. They would apply it when they stop observing.
-    pub(super) fn recalls(&self, fleet: &Fleet) -> RoaringBitmap {
+    pub(super) fn recalls(&self) -> RoaringBitmap {
         let bundle = self.bundle;
         let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| rollout.turns.is_stored()) else {
             return RoaringBitmap::new();
@@ -307,9 +306,7 @@ impl<'a> BundlePlan<'a> {
                 }
         };
         // One that has applied the bundle before gets the proven revision back. In a rollback, it gets the goal.
-        let can_return = |cluster: ClusterId| {
-            !rollout.is_rollback && bundle.proofs.proven().contains_key(&cluster) && fleet.supports(Feature::Decisions)
-        };
+        let can_return = |cluster: ClusterId| !rollout.is_rollback && bundle.proofs.proven().contains_key(&cluster);
         let observing = self.holds.of(Reason::Observing).into_iter();
         observing
             .filter(|cluster| !bundle.reports.installed().contains(*cluster) || can_return(*cluster))
@@ -402,10 +399,8 @@ impl<'a> BundlePlan<'a> {
         let unmoved = &self.taken_back - moving.clusters() - self.head_start.clusters.clusters();
         moves.parks = Bits(proven.iter().fold(unmoved, |unmoved, (_, admitted)| unmoved - admitted.clusters()));
         let is_synced = |number: &u32| fleet.by_number(*number).is_some_and(|(_, known)| fleet.is_resynced(known));
-        let recalls = self
-            .holds
-            .admit(Route::Recall, &self.recalls(fleet).into_iter().filter(is_synced).collect())
-            .without(&moving);
+        let recalls =
+            self.holds.admit(Route::Recall, &self.recalls().into_iter().filter(is_synced).collect()).without(&moving);
         AdmittedMoves::new(moving.within(clusters), proven, self.head_start.clusters.clone(), recalls, moves)
     }
 }

@@ -8,7 +8,6 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::Guard;
 use proto_model::{Digest, Permit};
@@ -89,10 +88,6 @@ pub(super) fn plan_fallback(
         (waiting & &bundle.proofs.missed().0) - dependencies::lacking_proven(fleet, plan.name, bundle, &plan.holds);
     let missed =
         plan.holds.admit(Route::CatchUp, &(missed - bundle.goals.relabels().outdated_in(bundle.proofs.proven())));
-    if !missed.clusters().is_empty() && !fleet.supports(Feature::Decisions) {
-        // Catch-ups are not tracked, so a cluster keeps its slot only until it reports.
-        slots.updating |= bundle.reports.unconfirmed().key_set() - &inputs.connectivity.disconnected;
-    }
     let mut catch_ups = for_reconnected_clusters(fleet, (facts, hub), plan, rollout, missed.clusters());
     catch_ups.retain(|cluster, (pair, _)| !disproven.rules_out(fleet, bundle, *cluster, pair));
     for cluster in &with_slots(plan, rollout, slots, catch_ups.keys().copied().collect()) {

@@ -52,8 +52,6 @@ pub struct RolloutInputs<'a> {
     pub has_later_stage: bool,
     /// Whether a fix waits for this rollback.
     pub has_waiting_fix: bool,
-    /// Whether every replica can take a rollout back to an earlier group.
-    pub may_reopen_wave: bool,
     pub window_closed: &'a RoaringBitmap,
     /// Fleet time.
     pub now_millis: u64,

@@ -12,7 +12,7 @@ use super::bundle_plan::BundlePlan;
 use super::cluster_index::ClusterIndex;
 use super::decision::{Reason, Route};
 use super::inputs::{PlannerInputs, Windowed};
-use super::{application, legacy, succession};
+use super::{application, succession};
 use crate::planner::guard::Facts;
 use crate::planner::rollout::{self, Evaluation, RolloutInputs};
 use crate::state::rollout::{Rollout, Step};
@@ -69,7 +69,6 @@ pub(super) fn evaluate_plan(
         absent_canaries: &clusters.waves.absent_canaries(rollout, members.waves(), members.take_choice(), &unenrolled),
         has_later_stage: fleet.has_later_stage(plan.name, bundle),
         has_waiting_fix: fleet.delivery().has_waiting_fix(bundle),
-        may_reopen_wave: legacy::may_reopen_wave(fleet),
         window_closed: &closed,
         now_millis: inputs.now_millis,
     };
@@ -77,7 +76,7 @@ pub(super) fn evaluate_plan(
         rollout::evaluate(rollout, &rollout_inputs);
     steps.splice(0..0, findings);
     steps.extend(succession::revert_step(rollout, reverted));
-    plan.requested = requests_outside_waves(fleet, clusters, plan, &observing);
+    plan.requested = requests_outside_waves(clusters, plan, &observing);
     plan.requested.insert(holds.goal_route(), start);
     plan.holds = holds;
     plan.busy_slots = busy_slots;
@@ -90,7 +89,6 @@ pub(super) fn evaluate_plan(
 
 /// The clusters that ask for their goal without waiting for their turn, by route.
 fn requests_outside_waves(
-    fleet: &Fleet,
     clusters: &ClusterIndex,
     plan: &BundlePlan<'_>,
     observing: &RoaringBitmap,
@@ -100,7 +98,7 @@ fn requests_outside_waves(
         (Route::Relabel, relabelled(plan)),
         (Route::ClusterRemoval, &clusters.leaving & &members.off_goal),
         // It is compared with the objects that the old tool has already deployed from the same commit.
-        (Route::Observe, (observing & &members.off_goal) - (plan.recalls(fleet) - &members.targeted)),
+        (Route::Observe, (observing & &members.off_goal) - (plan.recalls() - &members.targeted)),
         (Route::FirstObserve, first_observed(plan, observing)),
     ])
 }

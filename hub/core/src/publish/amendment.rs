@@ -1,6 +1,5 @@
 //! Compares a goal with the one in Fleet, so that a publish lists only the clusters for which it differs.
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::{Pair, StageRole};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
@@ -23,7 +22,7 @@ impl Amendment {
         }
         let (goal, recovered_goal) = match bundle.published_goal() {
             Some(goal) => (goal, None),
-            None if desired.scope.is_none() && fleet.supports(Feature::Decisions) => {
+            None if desired.scope.is_none() => {
                 let (goal, digest) = bundle.goals.recovered(fleet.pairs())?;
                 (goal, Some(digest))
             }

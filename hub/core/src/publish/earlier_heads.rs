@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::{Defect, DefectReason};
 use proto_model::stored::is_default;
 use serde::{Deserialize, Serialize};
@@ -10,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits;
 use crate::state::{Fleet, Head};
 
-/// A head as it was when the next one replaced it. From level 12.
+/// A head as it was when the next one replaced it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EarlierHead {
@@ -56,7 +55,7 @@ pub fn earlier_heads(
     defects: &[Defect],
     mut earlier: Vec<EarlierHead>,
 ) -> Vec<EarlierHead> {
-    let Some(source) = fleet.sources().get(source).filter(|_| fleet.supports(Feature::Decisions)) else {
+    let Some(source) = fleet.sources().get(source) else {
         return earlier;
     };
     if let Some(head) = source.head.as_ref().filter(|head| head.commit != commit) {

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use hub_desired::feature::Feature;
-
 use crate::state::Fleet;
 use crate::state::command::Publish;
 
@@ -13,10 +11,7 @@ const REMOVED_COMMITS_MAX: usize = 48;
 /// Names those of a force-push's `commits` that a new cluster could still get.
 pub fn add_removed_commits(publish: &mut Publish, fleet: &Fleet, commits: &[String]) {
     let accepted = fleet.sources().get(&publish.source).and_then(|source| source.head.as_ref());
-    if commits.is_empty()
-        || accepted.is_none_or(|head| head.commit == publish.commit)
-        || !fleet.supports(Feature::Decisions)
-    {
+    if commits.is_empty() || accepted.is_none_or(|head| head.commit == publish.commit) {
         return;
     }
     let revisions = fleet.bundles().values().flat_map(|bundle| bundle.past.revisions().iter());

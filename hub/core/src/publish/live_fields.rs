@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::Catalog;
 use hub_desired::source::catalog::spec::ReportedField;
 use proto_model::live_fields::FieldDefinitions;
@@ -14,9 +13,6 @@ use crate::state::command::Command;
 /// One command for each bundle of a source whose fields differ from the Fleet's.
 #[must_use]
 pub fn commands(fleet: &Fleet, source: &str, catalog: &Catalog) -> Vec<Command> {
-    if !fleet.supports(Feature::LiveFields) {
-        return Vec::new();
-    }
     let known = fleet.live_fields().keys().filter(|name| name.split('/').next() == Some(source));
     let mut wanted: BTreeMap<&String, FieldDefinitions> = known.map(|name| (name, Arc::default())).collect();
     for (name, item) in catalog.bundles.iter().filter(|(_, item)| !item.spec.report.is_empty()) {

@@ -38,7 +38,7 @@ pub use receipt::{
 };
 pub use restore::RestoreFinding;
 
-pub const FORMAT: u8 = 1;
+pub const FORMAT: u8 = 2;
 
 /// Commands that take effect together or not at all.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ pub struct Entry {
 
 #[derive(Debug, thiserror::Error)]
 pub enum EntryDecodeError {
-    #[error("log entry has format {0}, but this version reads only up to format {FORMAT}; upgrade this replica")]
+    #[error("log entry has format {0}, but this version reads format {FORMAT}; upgrade this replica")]
     Format(u8),
     #[error("cannot decode log entry: {0}")]
     Decode(String),
@@ -152,10 +152,9 @@ pub enum Command {
         presented: u64,
         /// The UID of the cluster's kube-system namespace.
         uid: String,
-        /// The admitted incarnation; always 0 (any) below level 2.
+        /// The admitted incarnation.
         #[serde(default, skip_serializing_if = "is_default")]
         incarnation: u64,
-        /// From level 7.
         #[serde(default, skip_serializing_if = "is_default")]
         backend: Backend,
     },
@@ -163,7 +162,7 @@ pub enum Command {
     Quarantine {
         cluster: String,
         reason: Quarantine,
-        /// The affected incarnation; always 0 (any) below level 2.
+        /// The affected incarnation.
         #[serde(default, skip_serializing_if = "is_default")]
         incarnation: u64,
     },
@@ -184,9 +183,6 @@ pub enum Command {
         token: String,
         replica: u64,
     },
-    /// Raises the fleet level, once all voters support it.
-    Level(u32),
-    /// From level 10.
     Restore(RestoreFinding),
     /// Advances fleet time by this many milliseconds, measured on the leader's monotonic clock.
     Pass(u64),
@@ -199,16 +195,16 @@ pub enum Command {
         /// The newest apply rules that the spoke supports.
         apply_rules: u32,
     },
-    /// Stores the age public keys of a spoke that connected with different ones. From level 7.
+    /// Stores the age public keys of a spoke that connected with different ones.
     AgeRecipients {
         cluster: String,
         incarnation: u64,
         session: u64,
         recipients: proto_model::encrypted::AgeRecipients,
     },
-    /// Records a changed verdict of a wave's metric gates. From level 5.
+    /// Records a changed verdict of a wave's metric gates.
     MetricGate(GateResult),
-    /// Records the commits between the accepted head and a newly fetched `head`, oldest first. From level 5.
+    /// Records the commits between the accepted head and a newly fetched `head`, oldest first.
     Skipped {
         source: String,
         head: String,
@@ -221,67 +217,66 @@ pub enum Command {
         name: String,
         spec: Option<RoleBindingSpec>,
     },
-    /// Stores the root's policies in a source's `may.rollouts`; `None` lifts the limit. From level 10.
+    /// Stores the root's policies in a source's `may.rollouts`; `None` lifts the limit.
     PermitPolicies {
         source: String,
         policies: Option<Vec<RolloutPolicySpec>>,
     },
-    /// Records the progress of a CA rotation. From level 6.
+    /// Records the progress of a CA rotation.
     Ca(CaEvent),
-    /// Stores a join token that a management cluster requested. From level 7.
+    /// Stores a join token that a management cluster requested.
     ProvisionToken(Box<ProvisionToken>),
-    /// From level 9.
     Freeze(FreezeCommand),
-    /// Records how far clusters have pulled a rollout's images. From level 9.
+    /// Records how far clusters have pulled a rollout's images.
     Prepull {
         bundle: String,
         updates: Vec<super::PrepullUpdate>,
     },
-    /// Replaces the definitions of a bundle's live fields. From level 9.
+    /// Replaces the definitions of a bundle's live fields.
     LiveFields {
         bundle: String,
         fields: proto_model::live_fields::FieldDefinitions,
     },
-    /// Stores the facts and variables that a spoke has reported. From level 9.
+    /// Stores the facts and variables that a spoke has reported.
     Profile {
         cluster: String,
         incarnation: u64,
         session: u64,
         profile: proto_model::profile::Profile,
     },
-    /// Records that a spoke has entered or left observe mode. From level 9.
+    /// Records that a spoke has entered or left observe mode.
     Observing {
         cluster: String,
         incarnation: u64,
         session: u64,
         observing: bool,
     },
-    /// Replaces pending goals with the content that they promised. From level 9.
+    /// Replaces pending goals with the content that they promised.
     Fill {
         bundle: String,
         /// With the number of each cluster.
         pairs: Vec<(u32, Pair)>,
     },
-    /// Adds clusters to the goals of earlier commits. From level 10.
+    /// Adds clusters to the goals of earlier commits.
     Backfill(super::backfill::Backfill),
-    /// Sets the log's time back to these Unix milliseconds, after a clock was ahead. From level 11.
+    /// Sets the log's time back to these Unix milliseconds, after a clock was ahead.
     SetClock(u64),
-    /// Records when spokes were last connected. From level 11.
+    /// Records when spokes were last connected.
     Departed(Vec<Departure>),
-    /// Records that a backup was sent in full. From level 11.
+    /// Records that a backup was sent in full.
     BackedUp,
-    /// Asks whether these bundles start their next rollout, after entries that the leader made no decisions for. From level 12.
+    /// Asks whether these bundles start their next rollout, after entries that the leader made no decisions for.
     Review {
         bundles: Vec<String>,
     },
-    /// The answers to the questions that the entry's other commands ask. From level 12.
+    /// The answers to the questions that the entry's other commands ask.
     Decided(Vec<Decision>),
-    /// Says that the leader cannot confirm its clock, so the log's time may be wrong. From level 12.
+    /// Says that the leader cannot confirm its clock, so the log's time may be wrong.
     DoubtClock {
         /// The log's time before this entry.
         since_unix_millis: u64,
     },
-    /// Ends that doubt. From level 12.
+    /// Ends that doubt.
     ConfirmClock,
 }
 
@@ -372,7 +367,6 @@ pub struct Publish {
     pub parts: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<UnrenderedGap>,
-    /// From level 9.
     #[serde(default, skip_serializing_if = "is_default")]
     pub push: Push,
 }
@@ -390,55 +384,51 @@ pub struct BundleHead {
     /// `None`: all clusters at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<Arc<RolloutPolicySpec>>,
-    /// From level 7.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub site_dependencies: Vec<SiteDependency>,
-    /// The full names of its dependencies in the same cluster. From level 11.
+    /// The full names of its dependencies in the same cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<String>,
-    /// Whether it has an explicit `replaceStuckPods: false`. From level 11.
+    /// Whether it has an explicit `replaceStuckPods: false`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_stuck_pods: bool,
-    /// Empty unless the policy has `cover`. From level 11.
+    /// Empty unless the policy has `cover`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<OverrideDigest>,
     /// Marks a head of which only `depends_on`, `overrides` and `keeps_stuck_pods` count. It starts no rollout, so that an upgrade can
-    /// fill them in. From level 11.
+    /// fill them in.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_settings_only: bool,
-    /// The ImagePolicies whose commits alone changed the goal; empty if anything else did. From level 11.
+    /// The ImagePolicies whose commits alone changed the goal; empty if anything else did.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub image_policies: BTreeSet<String>,
-    /// Whether nobody has edited the bundle, so that the goal can only be another rendering of the last one. From level 12.
+    /// Whether nobody has edited the bundle, so that the goal can only be another rendering of the last one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_rerendering: bool,
-    /// The relabelled clusters for which the goal was computed with the new labels. From level 12.
+    /// The relabelled clusters for which the goal was computed with the new labels.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub relabelled: Bits,
-    /// The name and version of its Helm chart. From level 9.
+    /// The name and version of its Helm chart.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub chart: String,
-    /// The chart of each variant for which an override has chosen another one. From level 10.
+    /// The chart of each variant for which an override has chosen another one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub other_charts: BTreeMap<Digest, String>,
-    /// From level 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<StageRole>,
-    /// Marks a stage whose content at this commit is unknown. Only `bundle` counts then. From level 9.
+    /// Marks a stage whose content at this commit is unknown. Only `bundle` counts then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_held: bool,
-    /// The full names of the bundles that it takes over from. From level 10.
+    /// The full names of the bundles that it takes over from.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaces: Vec<String>,
-    /// Whether each cluster's late values are checked. From level 10.
+    /// Whether each cluster's late values are checked.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_late_checks: bool,
     /// If set, the parts amend [`Bundle::published_goal`](super::Bundle::published_goal), which loses these clusters.
-    /// From level 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amends_without: Option<Bits>,
     /// If set too, they amend the goal of a recovered hub instead, which must have this digest.
-    /// From level 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered_goal: Option<Digest>,
 }
@@ -529,7 +519,7 @@ pub struct Observation {
 pub struct Observed(
     pub Sync,
     pub Health,
-    /// Flags: 1 drifted, 2 suspended, 4 installed; from level 9, 8 an update keeps crashing, 16 reverted.
+    /// Flags: 1 drifted, 2 suspended, 4 installed, 8 an update keeps crashing, 16 reverted.
     /// The higher ones are those of [`Verdicts`](super::Verdicts).
     pub u16,
 );
@@ -572,8 +562,7 @@ pub struct BundleMoves {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "words")]
     pub causes: Vec<(u32, super::StoredFailure)>,
-    /// Clusters of the first wave that get the queued goal while the rollout waits for windows. This and the following
-    /// fields are from level 11.
+    /// Clusters of the first wave that get the queued goal while the rollout waits for windows.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub head_starts: Bits,
     /// Observing clusters that lose a withdrawn release before they can apply it.
@@ -582,7 +571,7 @@ pub struct BundleMoves {
     /// The bundle whose withdrawn release the goal repeats, with its objects in other bundles than before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn_in: Option<String>,
-    /// Offline clusters that must not get their assignment, because Git has taken it back. From level 12.
+    /// Offline clusters that must not get their assignment, because Git has taken it back.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub parks: Bits,
 }

@@ -7,7 +7,7 @@
 //!
 //! | part | owns |
 //! |---|---|
-//! | `header` | the hub's id, epoch, fleet level, revision and clocks |
+//! | `header` | the hub's id, epoch, revision and clocks |
 //! | `membership` | clusters, their sessions and profiles, and join tokens |
 //! | `access` | credentials, role bindings, the CA and replica tokens |
 //! | `sources` | accepted heads, rewinds, the render cache, staged publishes and live fields |
@@ -56,6 +56,7 @@ pub use access::credentials::{Access, Credential};
 pub use access::replica_tokens::ReplicaToken;
 pub use audit::{Audit, Request};
 pub use collections::{Column, Grouped, Interner, PairId, PairIds};
+pub use delivery::Delivery;
 pub use delivery::assignments::applied::{AppliedContent, Deployed};
 pub use delivery::assignments::moves::{HeldDeletion, held_digest};
 pub use delivery::assignments::parking::Frozen;
@@ -93,20 +94,17 @@ pub use delivery::rollouts::rollback::not_rolled_back;
 pub use delivery::rollouts::rollback_target::RollbackTarget;
 pub use delivery::rollouts::rollout;
 pub use delivery::rollouts::shared_commits::MissingPart;
+pub use delivery::rollouts::since::Since;
 pub use delivery::rollouts::soaks::Soaks;
 pub use delivery::rollouts::supersede::QueuedGoal;
 pub use delivery::rollouts::turns::Turns;
 pub use delivery::rollouts::verdicts::Verdicts;
 pub use delivery::rollouts::withdrawal::{Withdrawal, WithdrawnPair};
-pub(crate) use delivery::verdict_flags;
-pub use delivery::{Delivery, Since};
 pub use fleet::{FORMAT, Fleet, FleetDecodeError, held};
 pub(crate) use header::GuardWindow;
-pub use header::{next_common_level, unsupported_level};
 pub use holds::HubHolds;
 pub use holds::freezes::Freeze;
 pub use holds::suspensions::{Suspension, Suspensions};
-pub use hub_desired::feature::LEVEL;
 pub use membership::Membership;
 pub use membership::cluster::{Cluster, ClusterId, SessionId};
 pub use membership::join_tokens::TokenState;

@@ -7,12 +7,10 @@ use proto_model::failure::Failure;
 use proto_model::old_text;
 use serde::{Deserialize, Serialize};
 
-use crate::limits;
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum StoredFailure {
-    /// Below level 12. Empty if the cause is not known.
+    /// As a release before 0.5.0 has stored it. Empty if the cause is not known.
     Sentence(String),
     Fields(Arc<Failure>),
 }
@@ -30,18 +28,6 @@ impl From<Failure> for StoredFailure {
 }
 
 impl StoredFailure {
-    /// The form that replicas can read below level 12.
-    pub(crate) fn sentence(failure: &Failure) -> Self {
-        Self::Sentence(old_text::failure_sentence(failure))
-    }
-
-    /// Leaves room for the state and the object, which come before the cause.
-    pub(crate) fn short_sentence(failure: &Failure) -> Self {
-        let mut sentence = old_text::failure_sentence(failure);
-        sentence.truncate(sentence.floor_char_boundary(2 * limits::PROBLEM_BYTES_MAX));
-        Self::Sentence(sentence)
-    }
-
     #[must_use]
     pub fn cause(&self) -> Option<Cow<'_, Failure>> {
         match self {
@@ -61,15 +47,6 @@ impl StoredFailure {
         let cause = cause.and_then(Self::cause).map(|cause| Box::new(cause.into_owned()));
         Failure::InSameCommit { bundle: bundle.into(), cause }.into()
     }
-
-    /// The same below level 12. It quotes the sentence as it is, because replicas must store equal bytes.
-    pub(crate) fn sentence_in_same_commit(bundle: &str, cause: Option<&Self>) -> Self {
-        let cause = cause.map(|cause| match cause {
-            Self::Sentence(sentence) => Box::new(Failure::Undecoded { sentence: sentence.clone() }),
-            Self::Fields(failure) => Box::new(Failure::clone(failure)),
-        });
-        Self::sentence(&Failure::InSameCommit { bundle: bundle.into(), cause })
-    }
 }
 
 #[cfg(test)]
@@ -86,7 +63,7 @@ mod tests {
         let crash = Failure::Reported { sync: Sync::Applied, health: Health::Degraded, problem };
         let shared = Failure::InSameCommit { bundle: "m/w".into(), cause: Some(Box::new(crash.clone())) };
         for failure in [Failure::Offline, crash, shared] {
-            for stored in [StoredFailure::sentence(&failure), failure.clone().into()] {
+            for stored in [StoredFailure::Sentence(old_text::failure_sentence(&failure)), failure.clone().into()] {
                 let mut bytes = Vec::new();
                 assert!(ciborium::into_writer(&stored, &mut bytes).is_ok());
                 assert_eq!(ciborium::from_reader(&*bytes).ok(), Some(stored.clone()));

@@ -19,14 +19,9 @@ use crate::state::{
     Suspensions, TokenState,
 };
 
-/// The level at which every log starts. It must not follow [`LEVEL`](super::LEVEL): a replica without a snapshot
-/// replays the log from the first entry and must reach the same state as older replicas did.
-const FIRST_LEVEL: u32 = 3;
-
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Fleet", deny_unknown_fields)]
 pub struct StoredFleet {
-    pub level: u32,
     pub hub_id: String,
     pub epoch: u64,
     pub revision: u64,
@@ -80,7 +75,6 @@ impl StoredFleet {
     /// The state before the first log entry.
     pub(super) fn new(hub_id: impl Into<String>) -> Self {
         Self {
-            level: FIRST_LEVEL,
             hub_id: hub_id.into(),
             epoch: 1,
             revision: 0,

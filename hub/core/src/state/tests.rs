@@ -435,19 +435,17 @@ fn apply(fleet: &mut Fleet, command: Command) -> Result<Vec<CommandOutput>, Refu
 }
 
 #[test]
-fn the_limit_on_sources_rises_with_the_fleet_level() {
+fn sources_are_limited() {
     let source = |number: usize| {
         let (source, url) = (format!("s{number}"), "https://h/x".into());
         Command::Source { source, url, reference: "main".into(), path: String::new(), verified: false }
     };
-    for (level, max) in [(11, limits::SOURCES_BEFORE_UPGRADE_MAX), (LEVEL, limits::SOURCES_MAX)] {
-        let mut fleet = Fleet::new("h");
-        apply(&mut fleet, Command::Level(level)).unwrap();
-        // The root source is one more.
-        (0..=max).for_each(|number| drop(apply(&mut fleet, source(number)).unwrap()));
-        let refusal = apply(&mut fleet, source(max + 1)).unwrap_err().to_string();
-        assert!(refusal.contains(&format!("at most {max} additional sources")), "{refusal}");
-    }
+    let max = limits::SOURCES_MAX;
+    let mut fleet = Fleet::new("h");
+    // The root source is one more.
+    (0..=max).for_each(|number| drop(apply(&mut fleet, source(number)).unwrap()));
+    let refusal = apply(&mut fleet, source(max + 1)).unwrap_err().to_string();
+    assert!(refusal.contains(&format!("at most {max} additional sources")), "{refusal}");
 }
 
 #[test]

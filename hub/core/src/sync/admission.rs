@@ -3,8 +3,6 @@
 //! **Invariant:** a report counts only in the cluster's latest session, whichever replica forwards it and whatever the
 //! clocks say.
 
-use hub_desired::feature::Feature;
-use proto_model::ansible::Backend;
 use proto_model::delta::{Hello, Refusal};
 use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
@@ -29,25 +27,24 @@ pub struct Admitted {
 
 impl Admitted {
     #[must_use]
-    pub fn attach(&self, fleet: &Fleet, cluster: &str, hello: &Hello) -> Command {
+    pub fn attach(&self, cluster: &str, hello: &Hello) -> Command {
         Command::Attach {
             cluster: cluster.to_owned(),
             session: self.session.number,
             presented: self.presented,
             uid: hello.cluster_uid.clone(),
-            incarnation: stored_incarnation(fleet, self.session.incarnation),
+            incarnation: self.session.incarnation,
             backend: hello.backend,
         }
     }
 }
 
-/// The command that stores the apply rules from a spoke's Hello; `None` if they are stored already, or while a replica could
-/// not read the command.
+/// The command that stores the apply rules from a spoke's Hello; `None` if they are stored already.
 #[must_use]
 pub fn spoke_rules(fleet: &Fleet, cluster: &str, session: SessionId, reported: u32) -> Option<Command> {
     let known = fleet.clusters().get(cluster).filter(|known| known.session_id() == session)?;
     let apply_rules = reported.max(BASELINE_APPLY_RULES);
-    (fleet.supports(Feature::SpokeRules) && known.supported_rules() != apply_rules).then(|| Command::SpokeRules {
+    (known.supported_rules() != apply_rules).then(|| Command::SpokeRules {
         cluster: cluster.to_owned(),
         incarnation: session.incarnation,
         session: session.number,
@@ -56,17 +53,8 @@ pub fn spoke_rules(fleet: &Fleet, cluster: &str, session: SessionId, reported: u
 }
 
 #[must_use]
-pub fn quarantine(fleet: &Fleet, known: &Cluster, cluster: &str, reason: Quarantine) -> Command {
-    Command::Quarantine {
-        cluster: cluster.to_owned(),
-        reason,
-        incarnation: stored_incarnation(fleet, known.incarnation),
-    }
-}
-
-/// Replicas below level 2 cannot decode an entry that includes the incarnation.
-fn stored_incarnation(fleet: &Fleet, incarnation: u64) -> u64 {
-    if fleet.supports(Feature::Incarnations) { incarnation } else { 0 }
+pub fn quarantine(known: &Cluster, cluster: &str, reason: Quarantine) -> Command {
+    Command::Quarantine { cluster: cluster.to_owned(), reason, incarnation: known.incarnation }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,10 +99,6 @@ pub fn admit(
     mac: &impl MacVerifier,
     confirmed: u64,
 ) -> Result<Admitted, Denied> {
-    // An older replica would take a host spoke for a Kubernetes cluster.
-    if hello.backend != Backend::Kubernetes && !fleet.supports(Feature::Hosts) {
-        return Err(Denied::Refused(Refusal::Retry));
-    }
     if !hello.fence.hub_id.is_empty() {
         if hello.fence.hub_id != fleet.hub_id() {
             return Err(Denied::Refused(Refusal::ForeignFence));
@@ -163,6 +147,7 @@ pub fn refusal(reason: Quarantine) -> Refusal {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+    use proto_model::ansible::Backend;
     use proto_model::assign::{self, RULES};
 
     use super::*;
@@ -278,16 +263,6 @@ mod tests {
         assert_eq!(admitted(5, Some(4), confirmed(&[session(1, 3), session(1, 5), session(1, 4)])), DUPLICATE);
         // Sessions of a replaced or removed cluster prove nothing.
         assert_eq!(admitted(5, Some(4), confirmed(&[session(1, 4), session(2, 5), session(1, 9)])), Ok(4));
-    }
-
-    #[test]
-    fn host_spoke_waits_until_every_replica_can_store_its_backend() {
-        let host = Hello { backend: Backend::Ansible, ..hello(None) };
-        let at = |level| admit(&Fleet::at_level(HUB, level), &cluster(0), &host, 0);
-        assert_eq!(
-            (at(Feature::Hosts.level() - 1), at(Feature::Hosts.level())),
-            (Err(Denied::Refused(Refusal::Retry)), Ok(0))
-        );
     }
 
     #[test]

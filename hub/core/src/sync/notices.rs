@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use proto_model::verdict::{Rollback, RolloutNotice, release_id};
 
@@ -17,7 +16,7 @@ pub(super) struct Notices {
 
 impl Notices {
     pub(super) fn update(&mut self, fleet: &Fleet, cluster: u32) {
-        let bundles = fleet.bundles().iter().filter(|_| fleet.supports(Feature::Verdicts));
+        let bundles = fleet.bundles().iter();
         let current: Vec<RolloutNotice> =
             bundles.filter_map(|(name, bundle)| notice(fleet, name, bundle, cluster)).collect();
         let ended =
@@ -40,7 +39,7 @@ impl Notices {
 
 fn notice(fleet: &Fleet, name: &str, bundle: &Bundle, cluster: u32) -> Option<RolloutNotice> {
     let rollout = bundle.rollout.as_ref().filter(|rollout| rollout.moved.contains(cluster))?;
-    if !bundle.is_soaking() && fleet.applied_clusters(bundle).contains(cluster) {
+    if !bundle.is_soaking() && bundle.assignments.applied().current().contains(cluster) {
         return None;
     }
     let id = |pair: Pair| release_id(pair.variant, pair.variables);
@@ -54,8 +53,7 @@ fn notice(fleet: &Fleet, name: &str, bundle: &Bundle, cluster: u32) -> Option<Ro
         rollback: rollout.is_rollback.then_some(Rollback {
             runs_upgrade_hooks,
             is_automatic: bundle.goals.pinned().is_none(),
-            // Below that level, the hub does not know whether Git forbids it.
-            keeps_stuck_pods: bundle.declaration.keeps_stuck_pods() || !fleet.supports(Feature::Applications),
+            keeps_stuck_pods: bundle.declaration.keeps_stuck_pods(),
         }),
         commit: fleet.delivery().assigned_commit(bundle, cluster).unwrap_or_default().to_owned(),
     })

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use hub_desired::feature::Feature;
 use proto_model::receipt;
 
 use crate::state::command::{Moment, Receipt};
@@ -35,7 +34,7 @@ impl Receipts {
 
     pub(super) fn update(&mut self, fleet: &Fleet, known: &Cluster) {
         // Until the resume, the operator may still restore another backup, which needs the receipts as they are.
-        if !fleet.supports(Feature::Decisions) || fleet.recovery().is_some() || !fleet.is_resynced(known) {
+        if fleet.recovery().is_some() || !fleet.is_resynced(known) {
             return;
         }
         let issued = Moment { epoch: fleet.epoch(), revision: fleet.revision() };

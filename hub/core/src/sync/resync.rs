@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
 use proto_model::assign::Entry;
@@ -64,8 +63,7 @@ pub fn compare(
     unsealed: Option<Unsealed>,
     bodies: &impl Bodies,
 ) -> Difference {
-    let returned =
-        unsealed.filter(|_| fleet.supports(Feature::Decisions)).map(|all| news(fleet, all, &reported, bodies));
+    let returned = unsealed.map(|all| news(fleet, all, &reported, bodies));
     let known = fleet.clusters().get(spoke.cluster);
     // If a variable table is missing, adopt every assignment from the spoke.
     let target = known.and_then(|known| Target::of(fleet, known, |digest| bodies.variables(digest)));

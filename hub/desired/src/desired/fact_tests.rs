@@ -8,7 +8,6 @@ use proto_model::Digest;
 use proto_model::profile::{ARCH, KUBERNETES, KUBERNETES_PATCH, NODES};
 
 use super::*;
-use crate::feature::Feature;
 use crate::goal::withheld;
 use crate::source::catalog::{Cache, Guard, parse};
 use crate::testing::{bundle, catalog, snapshot};
@@ -37,7 +36,6 @@ fn evaluate_chart(reads_version: bool, spec: &str, clusters: &[ClusterFacts]) ->
     let declared = bundle("b", &format!("{{path: b, targets: [{{selector: {{}}}}], {spec}}}"));
     let snapshot = snapshot(&[("drover.yaml", &declared), ("b/Chart.yaml", "apiVersion: v2\nname: b\nversion: 1.0.0")]);
     let catalog = &catalog(&snapshot);
-    assert_eq!(catalog.features_above(8).contains(&Feature::Profiles), !spec.is_empty());
     let source_recipes = &source_recipes(catalog, &snapshot, "1.33".into());
     let (common, tools, none) = (&SharedDeclarations::of([catalog]), &Tools::default(), &Renderings::default());
     let inputs = Inputs { catalog, common, source_recipes, clusters, renderings: none, tools };

@@ -124,10 +124,9 @@ fn failure_of_every_cluster_is_a_defect() {
 }
 
 #[test]
-fn lint_and_a_hub_without_withheld_goals_fail_for_one_cluster() {
+fn lint_fails_for_one_cluster() {
     for (route, id, cause) in FAILURES {
         assert_held(&evaluate(route, &["a", id], |lint| lint.with_examples()), cause);
-        assert_held(&evaluate(route, &["a", id], |hub| hub.at_level(8)), cause);
     }
 }
 

@@ -398,7 +398,7 @@ impl BundleGoalsBuilder<'_> {
         let Inputs { common, renderings, tools, .. } = self.inputs;
         let name = &self.recipe.bundle;
         let combinations = self.recipe.combine(self.item, common, self.clusters, tools, &cached.members)?;
-        let lookup = Lookup { item: self.item, clusters: self.clusters, renderings, common };
+        let lookup = Lookup { item: self.item, clusters: self.clusters, renderings };
         let mut found = lookup.find(combinations, cached.members.failures.clone());
         let is_rendering = !found.missing.is_empty();
         goals.missing.append(&mut found.missing);

@@ -11,7 +11,6 @@ use super::combination::{Clusters, Combination};
 use super::failures::Failures;
 use super::input::{Purpose, RefusedValues, RenderInput};
 use super::meta::VariantMeta;
-use super::variables::SharedDeclarations;
 use super::{facts, kube_version};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
@@ -104,7 +103,6 @@ pub(super) struct Lookup<'a> {
     pub(super) item: &'a Declared<BundleSpec>,
     pub(super) clusters: Clusters<'a>,
     pub(super) renderings: &'a Renderings,
-    pub(super) common: &'a SharedDeclarations<'a>,
 }
 
 impl<'a> Lookup<'a> {
@@ -126,11 +124,6 @@ impl<'a> Lookup<'a> {
     fn by_version(&self, probe: &Combination, found: &mut BundleRenderings<'a>) -> Vec<Combination> {
         let members = probe.clusters.iter().filter_map(|number| self.clusters.by_number.get(&number).copied());
         let (parts, waiting) = kube_version::split(probe, members);
-        if !waiting.is_empty() && !self.common.has_withheld_goals() {
-            let message = "the chart reads the Kubernetes version, which clusters cannot report until all hub replicas \
-                           are upgraded; upgrade them, or set render.kubeVersion to a version";
-            found.failures.defects.push(self.item.defect("spec.render", message));
-        }
         for cluster in waiting {
             found.failures.await_report(cluster.number, facts::unknown(KUBERNETES, cluster));
         }

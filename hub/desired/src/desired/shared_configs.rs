@@ -149,7 +149,7 @@ impl<'a> SharedConfigs<'a> {
         };
         let combinations =
             recipe.combine(item, common, self.clusters, tools, &cached.members).map_err(|_| defective())?;
-        let lookup = Lookup { item, clusters: self.clusters, renderings, common };
+        let lookup = Lookup { item, clusters: self.clusters, renderings };
         let found = lookup.find(combinations, cached.members.failures.clone());
         if !found.missing.is_empty() {
             return Err(Unknown::Rendering);

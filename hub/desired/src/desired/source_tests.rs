@@ -40,13 +40,13 @@ fn messages(parsed: &Parsed) -> Vec<String> {
 }
 
 #[test]
-fn playbooks_need_permission_and_level_7() {
+fn playbooks_need_permission() {
     let text = document("Bundle", "tills", "{render: {ansible: {playbook: site.yml}}}");
     let refused = parse_team(&text, &May::default(), None);
-    assert!(refused.catalog.bundles.is_empty() && refused.catalog.features_above(6).is_empty());
+    assert!(refused.catalog.bundles.is_empty());
     assert!(messages(&refused)[0].contains("this source may not run playbooks; set may.ansible"));
     let allowed = parse_team(&text, &may(r#"{"ansible": true}"#), None);
-    assert!(allowed.defects.is_empty() && !allowed.catalog.features_above(6).is_empty());
+    assert!(allowed.defects.is_empty() && allowed.catalog.bundles.contains_key("team/tills"));
     let revoked = parse_team(&text, &May::default(), Some(&allowed.catalog));
     assert!(revoked.catalog.held.contains_key("team/tills"));
 }
@@ -68,7 +68,6 @@ fn required_service_account_is_the_default_and_the_only_choice() {
     ] {
         let limit = May { service_account: Some(required.into()), ..may(r#"{"namespaces": ["team-*"]}"#) };
         let catalog = parse_team(&document("Bundle", "web", spec), &limit, None).catalog;
-        assert!(!catalog.features_above(8).is_empty());
         let recipes = source_recipes(&catalog, &snapshot(&[]), "1.33".into()).recipes;
         match expected {
             Ok(namespace) => {
@@ -262,19 +261,6 @@ fn reports_each_source_over_the_limit() {
     assert_eq!(parsed.catalog.sources.len(), limits::SOURCES_MAX);
     assert_eq!(parsed.defects.len(), 2);
     assert!(parsed.defects[0].message.contains(&limits::SOURCES_MAX.to_string()), "{:?}", parsed.defects);
-}
-
-#[test]
-fn more_sources_than_an_older_replica_reads_wait_for_its_upgrade() {
-    let feature = crate::feature::Feature::ManyTeams;
-    for (count, waits) in [(limits::SOURCES_BEFORE_UPGRADE_MAX, false), (limits::SOURCES_BEFORE_UPGRADE_MAX + 1, true)]
-    {
-        let text: String =
-            (0..count).map(|at| document("Source", &format!("s{at}"), "{url: \"https://h/x\"}")).collect();
-        let catalog = parse(&snapshot(&[("drover.yaml", &text)]), "main", None, &mut Cache::default()).catalog;
-        assert_eq!(catalog.features_above(feature.level() - 1).contains(&feature), waits, "{count}");
-        assert_eq!(catalog.features_above(feature.level()), []);
-    }
 }
 
 /// Each bundle has its own folder with `files` files, and depends on the previous bundle.

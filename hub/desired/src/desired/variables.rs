@@ -8,7 +8,6 @@ use proto_model::supplied::SECRET_PREFIX;
 use proto_model::{Value, Variables};
 use roaring::RoaringBitmap;
 
-use crate::feature::Feature;
 use crate::sorted::aligned;
 use crate::source::catalog::spec::{BundleSpec, ClusterSpec, HealthCheckSpec, RolloutPolicySpec, VariableSetSpec};
 use crate::source::catalog::{Catalog, DEFAULT_POLICY, Declared, Scalar, UNSET_PREFIX};
@@ -63,7 +62,6 @@ pub struct SharedDeclarations<'a> {
     root_policies: Option<BTreeMap<&'a str, &'a RolloutPolicySpec>>,
     has_invalid_default: bool,
     uses_examples: bool,
-    lacks_withheld_goals: bool,
     /// Whether an error in Git holds the whole bundle, whichever clusters it hits.
     holds_bundles: bool,
     is_probe: bool,
@@ -134,19 +132,9 @@ impl<'a> SharedDeclarations<'a> {
         names
     }
 
-    /// For a hub at this fleet level. Withheld goals came with supplied variables.
-    #[must_use]
-    pub fn at_level(self, level: u32) -> Self {
-        Self { lacks_withheld_goals: level < Feature::SuppliedVariables.level(), ..self }
-    }
-
-    pub(super) fn has_withheld_goals(&self) -> bool {
-        !self.lacks_withheld_goals
-    }
-
     /// Whether an error in Git can hold only the clusters that it hits.
     pub(super) fn isolates_failures(&self) -> bool {
-        !self.holds_bundles && !self.lacks_withheld_goals
+        !self.holds_bundles
     }
 
     /// Whether this is a check before a commit, which must fail for an error in any cluster.
@@ -198,7 +186,7 @@ impl<'a> SharedDeclarations<'a> {
 
     /// Whether both resolve equal declarations to equal values.
     pub(super) fn has_same_mode(&self, other: &Self) -> bool {
-        let mode = |common: &Self| (common.uses_examples, common.lacks_withheld_goals, common.holds_bundles);
+        let mode = |common: &Self| (common.uses_examples, common.holds_bundles);
         mode(self) == mode(other)
     }
 

@@ -1,5 +1,4 @@
-//! The goal of a cluster whose generated values are not rendered yet, from level 9, or whose late values are not
-//! checked yet, from level 10.
+//! The goal of a cluster whose generated values are not rendered yet, or whose late values are not checked yet.
 //!
 //! A *pending* goal is a [withheld] goal that promises certain content: its variables identify the chart's template and
 //! the cluster's variables. A different promise is a change like any other.

@@ -2,7 +2,7 @@
 //!
 //! Without a goal the bundle would be removed, and with its previous one the cluster would look up to date. So it gets
 //! a *withheld* goal: a fixed variant that needs apply rules which no spoke supports, with the reason as its only
-//! variable. [`Goal`](super::Goal) decodes it. From level 9.
+//! variable. [`Goal`](super::Goal) decodes it.
 //!
 //! **Invariant:** a withheld goal is not content. It is never assigned, proven, rejected or restored.
 

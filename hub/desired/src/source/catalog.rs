@@ -16,7 +16,6 @@ mod cycles;
 mod document;
 mod enroll_grant;
 mod facts;
-mod features;
 mod folders;
 mod freeze;
 mod guard;
@@ -160,7 +159,7 @@ pub struct Defect {
     pub bundle: Option<String>,
     /// A note is informational and holds no bundle.
     pub note: bool,
-    /// `None` for an ordinary note or error in a file. Stored from level 9.
+    /// `None` for an ordinary note or error in a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<DefectReason>,
 }

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant, SystemTime};
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, RestoreFinding};
 use hub_core::sync::admission::check_identity;
-use hub_desired::feature::Feature;
 use proto_model::Digest;
 use proto_model::token::is_address;
 use proto_wire::enroll::enroll_server::Enroll;
@@ -71,7 +70,7 @@ impl EnrollService {
         let reason = "the certificate expired too long ago to be renewed; join again with a new token";
         warn!(cluster, reason, "refused to renew a certificate");
         let is_new = fleet.clusters().get(cluster).is_some_and(|known| known.expired_unix_millis.is_none());
-        if is_new && fleet.supports(Feature::Restores) {
+        if is_new {
             let expired_unix_millis =
                 expired.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() * 1_000;
             let finding = RestoreFinding::RefusedRenewal { cluster: cluster.to_owned(), expired_unix_millis };

@@ -79,6 +79,9 @@ impl Endpoints {
             "/healthz" => (StatusCode::OK, PLAIN_TEXT, "ok\n".to_owned()),
             "/readyz" => match self.replicas.readiness() {
                 Ok(()) => (StatusCode::OK, PLAIN_TEXT, "ok\n".to_owned()),
+                Err(_) if self.replicas.awaits_upgrade_of_others() => {
+                    (StatusCode::OK, PLAIN_TEXT, "ok: upgraded, and waiting for the next replica\n".to_owned())
+                }
                 Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, PLAIN_TEXT, format!("not ready: {reason}\n")),
             },
             _ => (StatusCode::NOT_FOUND, PLAIN_TEXT, "not found; use /metrics, /healthz or /readyz\n".to_owned()),

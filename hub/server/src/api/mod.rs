@@ -18,7 +18,7 @@ pub(crate) mod web;
 mod webhooks;
 
 pub(crate) use access::AccessService;
-pub(crate) use control::{ControlService, LiveDiffs};
+pub(crate) use control::ControlService;
 pub(crate) use enroll::EnrollService;
 pub(crate) use log_upload::LogUploads;
 pub(crate) use peer::PeerService;

@@ -3,30 +3,27 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use hub_core::state::Cluster;
 use hub_core::state::command::{Command, Entry};
 use prost::Message as _;
-use proto_wire::control::DiffRequest;
 use proto_wire::peer::command_response::Outcome;
-use proto_wire::peer::peer_server::Peer;
+use proto_wire::peer::peer_v2_server::PeerV2;
 use proto_wire::peer::{
-    AskRequest, AskResponse, Body, ChangeRequest, ChangeResponse, CommandRequest, CommandResponse, Digests, Done,
-    HistoryRequest, HistoryResponse, HookRequest, HookResponse, ImagesRequest, ImagesResponse, IndexRequest,
-    IndexResponse, LogMessage, Memory, ObjectsRequest, ObjectsResponse, PutResponse, QueryRequest, QueryResponse,
-    ReadyRequest, ReadyResponse, RefreshRequest, RefreshResponse, RelayLogsRequest, RelayLogsResponse, RememberRequest,
-    ReportRequest, ReportResponse,
+    Body, ChangeRequest, ChangeResponse, CommandRequest, CommandResponse, Digests, Done, HistoryRequest,
+    HistoryResponse, HookRequest, HookResponse, ImagesRequest, ImagesResponse, IndexRequest, IndexResponse, LogMessage,
+    Memory, PutResponse, QueryRequest, QueryResponse, ReadyRequest, ReadyResponse, RefreshRequest, RefreshResponse,
+    RelayLogsRequest, RelayLogsResponse, RememberRequest, ReportRequest, ReportResponse,
 };
-use proto_wire::status::{ListObjectsRequest, StreamLogsRequest, StreamLogsResponse};
+use proto_wire::status::{StreamLogsRequest, StreamLogsResponse};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::status::{ObjectQueries, list_images_on_leader};
-use super::{LiveDiffs, SourceRefresher, auth, webhooks};
+use super::status::list_images_on_leader;
+use super::{SourceRefresher, auth, webhooks};
 use crate::leader::{CommandError, LeaderHandle};
 use crate::limits;
-use crate::replicas::{BodySync, HistorySync, Replicas, StatusSync, addressee, bodies, report_codec};
+use crate::replicas::{BodySync, HistorySync, Replicas, StatusSync, bodies, report_codec};
 use crate::runtime::spawn;
 use crate::sources::Triggers;
 use crate::spokes::SpokeCaller;
@@ -75,18 +72,15 @@ fn not_leader() -> Status {
 type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
-impl Peer for PeerService {
+impl PeerV2 for PeerService {
     async fn log(&self, request: Request<LogMessage>) -> RpcResult<LogMessage> {
         let from = auth::require_member(&request, &self.replicas)?;
-        let LogMessage { message, to } = request.into_inner();
-        if to != self.replicas.own_id() {
-            return Err(addressee::wrong_replica());
-        }
+        let LogMessage { message } = request.into_inner();
         let answer = self.replicas.handle_raft_message(from, &message).await;
         let message = answer.ok_or_else(|| {
             Status::invalid_argument("invalid Raft message, or its sender does not match the certificate")
         })?;
-        Ok(Response::new(LogMessage { message: message.into(), to: from }))
+        Ok(Response::new(LogMessage { message: message.into() }))
     }
 
     async fn lacks(&self, request: Request<Digests>) -> RpcResult<Digests> {
@@ -154,9 +148,6 @@ impl Peer for PeerService {
         let now = Instant::now();
         for one in &request.get_ref().reports {
             let (session, report) = report_codec::decode(one)?;
-            let state = self.log.state();
-            let last = state.fleet().clusters().get(&one.cluster).map(Cluster::session_id);
-            let Some(session) = session.or(last) else { continue };
             self.leader.report(&one.cluster, session, report, now).await;
         }
         Ok(Response::new(ReportResponse {}))
@@ -184,7 +175,7 @@ impl Peer for PeerService {
     async fn remember(&self, request: Request<RememberRequest>) -> RpcResult<Self::RememberStream> {
         auth::require_member(&request, &self.replicas)?;
         let (out, updates) = mpsc::channel(1);
-        spawn(self.status_sync.clone().send(request.into_inner(), Instant::now(), out));
+        spawn(self.status_sync.clone().send(Instant::now(), out));
         Ok(Response::new(ReceiverStream::new(updates)))
     }
 
@@ -225,23 +216,6 @@ impl Peer for PeerService {
         let log = self.spokes.open_log(wanted.map_err(|error| Status::invalid_argument(error.to_string()))?).await?;
         let encode = |part: StreamLogsResponse| RelayLogsResponse { response: part.encode_to_vec().into() };
         Ok(Response::new(Box::pin(log.map(move |part| part.map(encode)))))
-    }
-
-    async fn ask(&self, request: Request<AskRequest>) -> RpcResult<AskResponse> {
-        auth::require_member(&request, &self.replicas)?;
-        let diff = DiffRequest::decode(request.into_inner().request);
-        let diff = diff.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let response = LiveDiffs::new(self.spokes.clone()).diff(&diff).await?;
-        let response = response.ok_or_else(|| LiveDiffs::pending(&diff.cluster))?;
-        Ok(Response::new(AskResponse { response: response.encode_to_vec().into() }))
-    }
-
-    async fn objects(&self, request: Request<ObjectsRequest>) -> RpcResult<ObjectsResponse> {
-        auth::require_member(&request, &self.replicas)?;
-        let list = ListObjectsRequest::decode(request.into_inner().request);
-        let list = list.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let response = ObjectQueries::new(self.spokes.clone()).list(&list).await?;
-        Ok(Response::new(ObjectsResponse { response: response.encode_to_vec().into() }))
     }
 }
 

@@ -42,9 +42,6 @@ impl SourceRefresher {
         let answer = timeout(limit, client.refresh(forwarded)).await.map_err(|_| no_leader())?;
         let answer = answer.map_err(|status| match status.code() {
             Code::NotFound | Code::FailedPrecondition => Status::new(status.code(), status.message()),
-            Code::Unimplemented => Status::failed_precondition(
-                "the hub's leader is too old to fetch on request; upgrade all replicas (see `drover hub status`)",
-            ),
             _ => no_leader(),
         })?;
         RefreshSourceResponse::decode(answer.into_inner().response).map_err(|error| Status::internal(error.to_string()))

@@ -78,7 +78,9 @@ pub enum Error {
     #[error("the backup was written by a newer version (format {0}, this version reads {VERSION}); upgrade drover-hub")]
     TooNew(u32),
     #[error(transparent)]
-    Fleet(#[from] hub_core::state::FleetDecodeError),
+    State(#[from] crate::storage::StateError),
+    #[error(transparent)]
+    Conversion(#[from] hub_migrate::Error),
     #[error(transparent)]
     Identity(#[from] identity::Error),
     #[error(transparent)]

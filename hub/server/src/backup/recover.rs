@@ -4,7 +4,6 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use hub_core::state::Fleet;
 use hub_store::{SealingKey, Store};
 use proto_os::file::sync_dir;
 
@@ -22,8 +21,8 @@ pub fn recover(dir: &DataDir) -> Result<RestoreSummary, Error> {
     let (log, next) = (dir.raft(), dir.root().join("raft.next"));
     // The log is absent if an earlier attempt was interrupted between the two renames.
     if log.exists() {
-        let stored = hub_raft::read(&log, FleetMachine::new(Fleet::new(&hub_id)))?;
-        let fleet = stored.machine.into_fleet();
+        let stored = hub_raft::read(&log, FleetMachine::initial(&hub_id))?;
+        let fleet = stored.machine.converted()?.clone();
         if fleet.revision() == 0 {
             return Err(Error::Empty(dir.root().to_owned()));
         }
@@ -38,7 +37,7 @@ pub fn recover(dir: &DataDir) -> Result<RestoreSummary, Error> {
     }
     fs::rename(&next, &log).map_err(io(format!("move {} into place", next.display())))?;
     sync_dir(dir.root()).map_err(io(format!("write {}", dir.root().display())))?;
-    let fleet = hub_raft::read(&log, FleetMachine::new(Fleet::new(&hub_id)))?.machine.into_fleet();
+    let fleet = hub_raft::read(&log, FleetMachine::initial(&hub_id))?.machine.converted()?.clone();
     let state_unix_millis = fleet.recovery().map_or(0, |recovery| recovery.state_unix_millis);
     Ok(RestoreSummary { hub_id, context: None, state_unix_millis, clusters: fleet.clusters().len() })
 }

@@ -4,7 +4,6 @@ use std::io::Read;
 use std::path::Path;
 use std::time::SystemTime;
 
-use hub_core::state::Fleet;
 use hub_store::{Kind, SealingKey, Store};
 use proto_model::Digest;
 use zeroize::Zeroizing;
@@ -13,7 +12,7 @@ use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, END, Error, FLEET, M
 use crate::identity::{self, Keys};
 use crate::limits;
 use crate::runtime::unix_millis;
-use crate::storage::{DataDir, gc};
+use crate::storage::{DataDir, State, gc};
 
 /// Creates the directory of a single-replica hub from a backup. Everything is durable on return; an interrupted run
 /// leaves the init marker behind, and a failed one an empty directory. Blocks.
@@ -56,7 +55,7 @@ fn fill(
     let store = Store::open(&dir.bodies(), store_key)?;
     let parts = read(backup, &store)?;
     let about = parts.about;
-    let fleet = Fleet::decode(&parts.fleet)?;
+    let fleet = State::read(&mut parts.fleet.as_slice())?.converted()?.clone();
     let missing = gc::missing(&fleet, &store)?.len();
     if fleet.hub_id() != about.hub_id || missing > 0 {
         return Err(Error::Corrupt(format!("{missing} bodies are missing, or the hub ids do not match")));

@@ -54,7 +54,6 @@ pub(super) struct GoalInputs {
     /// The bundles that were held, so that their goals still lack an edit.
     pub(super) held_edits: BTreeSet<String>,
     pub(super) inherited: Inherited,
-    pub(super) level: u32,
     /// Whether a bundle is held until it is rendered.
     pub(super) awaits_rendering: bool,
     cache: GoalCache,
@@ -110,9 +109,9 @@ pub(super) fn plan(
             gated.insert(name.to_owned());
         }
         BundleUpdate::new(per_cluster.fleet(), name, &desired)
-            .with_chart(fleet, chart)
-            .with_other_charts(fleet, computed.other_charts(per_cluster.fleet(), name, &desired))
-            .with_late_checks(fleet, clusters.has_late_checks)
+            .with_chart(chart)
+            .with_other_charts(computed.other_charts(per_cluster.fleet(), name, &desired))
+            .with_late_checks(clusters.has_late_checks)
             .with_edit(fleet, edited.contains(name) || reads_edit)
     };
     let mut goals = desired::goals_after(computed.inputs(&common), guard, last, reduce);
@@ -152,7 +151,7 @@ fn all_defects(fleet: &Fleet, head: &PreparedCommit, mut defects: Vec<Defect>, b
     let before = before.unwrap_or_default();
     let commits = commit_notes::retained(fleet, &head.source, &head.push, before.commits);
     let earlier = publish::earlier_heads(fleet, &head.source, &head.commit, &before.defects, before.earlier);
-    (Defects { commits, earlier, ..defects }.readable_by(fleet), error_count)
+    (Defects { commits, earlier, ..defects }, error_count)
 }
 
 /// The number of bundles that are in the fleet or in the catalog.
@@ -175,7 +174,6 @@ impl GoalInputs {
             clusters,
             held_edits: BTreeSet::new(),
             inherited: Inherited::default(),
-            level: fleet.level(),
             awaits_rendering: false,
             cache: GoalCache::default(),
             error_count: 0,
@@ -199,7 +197,7 @@ impl GoalInputs {
     }
 
     fn common(&self) -> SharedDeclarations<'_> {
-        SharedDeclarations::of(self.all.iter().map(|catalog| &**catalog)).at_level(self.level)
+        SharedDeclarations::of(self.all.iter().map(|catalog| &**catalog))
     }
 
     fn inputs<'a>(&'a self, common: &'a SharedDeclarations<'a>) -> Inputs<'a> {

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use hub_core::state::command::{Command, RestoreFinding};
 use hub_core::state::{Fleet, Source};
-use hub_desired::feature::Feature;
 use imbl::OrdMap;
 use tokio::task::spawn_blocking;
 use tracing::{debug, info};
@@ -35,10 +34,7 @@ impl LostBodies {
         let (state, started) = (replicas.log().state(), Instant::now());
         let fleet = state.fleet();
         let wait = if fleet.sources().ptr_eq(&self.checked) { RECHECK } else { Duration::ZERO };
-        if !fleet.was_recovered()
-            || !fleet.supports(Feature::Restores)
-            || self.not_before.is_some_and(|at| started < at + wait)
-        {
+        if !fleet.was_recovered() || self.not_before.is_some_and(|at| started < at + wait) {
             return;
         }
         match give_up(fleet.clone(), replicas, Arc::clone(bodies), leader).await {

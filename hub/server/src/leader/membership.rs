@@ -1,13 +1,11 @@
 //! Runs periodic membership upkeep on every replica.
 //!
 //! Each replica announces its address and stops if it was removed or its disk is failing. The leader also promotes
-//! learners and raises the fleet level.
+//! learners.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::state::command::Command;
-use hub_core::state::{LEVEL, next_common_level};
 use hub_core::sync::progress::Fault;
 use hub_raft::{ChangeError, Member};
 use tonic::Code;
@@ -74,7 +72,6 @@ impl MembershipManager {
                 if let Err(error) = self.raft.finish_change().await {
                     debug!(%error, "a membership change is still in progress");
                 }
-                self.raise_level().await;
                 lost_bodies.check(&self.replicas, &self.bodies, &self.leader).await;
                 for learner in members.iter().filter(|member| !member.votes) {
                     match self.replicas.obstacle_to_voting(learner.id).await {
@@ -104,18 +101,6 @@ impl MembershipManager {
             voters.clone().filter(|one| one.id != own_id && self.status.remote().progress(one.id).is_some());
         if reachable.count() > voters.count() / 2 {
             self.raft.stop(reason);
-        }
-    }
-
-    /// Raises the fleet level once every voter supports the new one.
-    pub(crate) async fn raise_level(&self) {
-        let (own_id, members) = (self.replicas.own_id(), self.replicas.members());
-        let supports = |id| if id == own_id { Some(LEVEL) } else { self.status.remote().level(id) };
-        let voters = members.iter().filter(|member| member.votes).map(|member| supports(member.id));
-        let Some(level) = next_common_level(self.log.state().fleet().level(), voters) else { return };
-        match self.leader.command(Command::Level(level)).await {
-            Ok(_) => info!(level, "all replicas are upgraded; raised the fleet level"),
-            Err(error) => debug!(%error, level, "cannot raise the fleet level yet"),
         }
     }
 

@@ -12,7 +12,6 @@ use hub_core::leader::wall_clock::{SKEW_MILLIS_MAX, is_log_ahead};
 use hub_core::planner::{self, Maintenance};
 use hub_core::state::command::{Command, Departure, LastSeen};
 use hub_core::state::{Bundle, Cluster, Fleet, Source};
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::Catalog;
 use hub_views::status::{Connection, StatusSource as _};
 use imbl::OrdMap;
@@ -165,9 +164,7 @@ impl RolloutMonitor {
 
     /// The last-seen times that are due for the log. The spokes of a lost or restarted replica first get time to return.
     pub(super) fn departures(&mut self, fleet: &Fleet, status: &StatusStore, mono_millis: u64) -> Option<Command> {
-        if !fleet.supports(Feature::HubRecords)
-            || self.departures_at.is_some_and(|at| at.elapsed() < self.paced(IDLE_INTERVAL))
-        {
+        if self.departures_at.is_some_and(|at| at.elapsed() < self.paced(IDLE_INTERVAL)) {
             return None;
         }
         self.departures_at = Some(Instant::now());

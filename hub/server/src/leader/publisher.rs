@@ -12,7 +12,6 @@ use hub_core::leader::freezes;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry};
 use hub_desired::desired::{self, RenderInput, Renderings, Tools};
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::{Catalog, Defect, DefectReason, Guard};
 use proto_model::Digest;
 use tokio::sync::watch;
@@ -65,14 +64,6 @@ pub(crate) struct RenderRequest {
     pub(crate) inputs: Arc<Vec<RenderInput>>,
 }
 
-/// A feature that a commit uses and that some replica lacks. The commit is not published until there is none.
-fn missing_feature(fleet: &Fleet, head: &PreparedCommit) -> Option<Feature> {
-    // Older replicas would not mask decrypted values.
-    let decrypts = head.wanted.recipes.values().any(|recipe| recipe.decryption_key.is_some());
-    let decryption = Some(Feature::DecryptedValues).filter(|feature| decrypts && !fleet.supports(*feature));
-    head.catalog.features_above(fleet.level()).pop().or(decryption)
-}
-
 /// The computation of one source's commands. It also replicates bodies, so only the end of the term may cancel it.
 struct Planning {
     /// `None` once the source is forgotten.
@@ -94,12 +85,8 @@ pub(super) struct Publisher {
     dirty: PublishQueue,
     /// Sources whose commit could not be published and will be retried.
     failed: BTreeSet<String>,
-    /// Sources whose commit uses declarations that not all replicas support yet.
-    awaiting_level: BTreeSet<String>,
     /// Whether the root source's role bindings may differ from the stored ones.
     has_stale_bindings: bool,
-    /// The fleet level at which they were last compared.
-    bindings_level: u32,
     /// Whether it may declare freezes that are not stored.
     has_new_freezes: bool,
     /// Whether stored freezes may be gone from it.
@@ -136,9 +123,7 @@ impl Publisher {
             moved: BTreeSet::new(),
             dirty: PublishQueue::default(),
             failed: BTreeSet::new(),
-            awaiting_level: BTreeSet::new(),
             has_stale_bindings: false,
-            bindings_level: 0,
             has_new_freezes: false,
             has_old_freezes: false,
             clusters: ClusterChanges::default(),
@@ -188,7 +173,6 @@ impl Publisher {
         self.last.remove(source);
         self.dirty.remove(source);
         self.failed.remove(source);
-        self.awaiting_level.remove(source);
         self.metrics.forget(source);
     }
 
@@ -218,13 +202,6 @@ impl Publisher {
         if self.clusters.take_due(state.fleet(), Instant::now()) {
             self.dirty.extend(self.heads.keys().cloned());
         }
-        let heads = &self.heads;
-        let is_reached =
-            |source: &String| heads.get(source).is_none_or(|head| missing_feature(state.fleet(), head).is_none());
-        self.dirty.extend(self.awaiting_level.extract_if(.., is_reached));
-        // At a higher level, a defect may hold only some clusters, and a head can say more about its bundle.
-        let outdated = self.last.extract_if(.., |_, last| last.level != state.fleet().level());
-        self.dirty.extend(outdated.map(|(source, _)| source));
         while let Some(source) = self.take_ready() {
             self.planning = self.start_planning(source, state);
             if self.planning.is_some() {
@@ -252,11 +229,9 @@ impl Publisher {
 
     /// Role bindings and `may.rollouts` go first, so that nothing else in a commit can delay the removal of one.
     fn binding_changes(&mut self, fleet: &Fleet) -> Option<Vec<Command>> {
-        // A higher level can store further bindings.
-        self.has_stale_bindings |= std::mem::replace(&mut self.bindings_level, fleet.level()) != fleet.level();
         let is_due = self.has_stale_bindings && !self.failed.contains(ROOT_SOURCE);
         let root = &self.heads.get(ROOT_SOURCE).filter(|_| is_due)?.catalog;
-        let mut commands = hub_core::access::binding_changes(fleet, root)?;
+        let mut commands = hub_core::access::binding_changes(fleet, root);
         commands.extend(hub_core::access::permitted_policy_changes(fleet, root));
         self.has_stale_bindings = !commands.is_empty();
         self.has_stale_bindings.then_some(commands)
@@ -264,7 +239,7 @@ impl Publisher {
 
     /// Freezes go before the goals of any source, which the same commit can change through labels and variables.
     fn new_freezes(&mut self, fleet: &Fleet) -> Option<Vec<Command>> {
-        let root = self.heads.get(ROOT_SOURCE).filter(|_| self.has_new_freezes && fleet.supports(Feature::Freezes))?;
+        let root = self.heads.get(ROOT_SOURCE).filter(|_| self.has_new_freezes)?;
         let commands = freezes::additions(fleet, root.catalog.freezes.values());
         self.has_new_freezes = !commands.is_empty();
         self.has_new_freezes.then_some(commands)
@@ -287,24 +262,13 @@ impl Publisher {
     /// The next dirty source. Others wait for the root, because without its cluster declarations they would get wrong
     /// variables.
     fn take_ready(&mut self) -> Option<String> {
-        let has_root = self.heads.contains_key(ROOT_SOURCE) && !self.awaiting_level.contains(ROOT_SOURCE);
+        let has_root = self.heads.contains_key(ROOT_SOURCE);
         self.dirty.pop(|source| source == ROOT_SOURCE || has_root)
     }
 
     /// `None` if the source has nothing that can be published.
     fn start_planning(&mut self, source: String, state: &FleetState) -> Option<Planning> {
         let head = self.heads.get(&source).cloned()?;
-        if let Some(feature) = missing_feature(state.fleet(), &head) {
-            let reason = format!(
-                "the commit uses {}, which not all hub replicas support; it is deployed once all replicas are upgraded \
-                 (see `drover hub status`)",
-                feature.description()
-            );
-            self.status.update_source(&source, |state| state.unpublished = Some(reason));
-            self.awaiting_level.insert(source);
-            return None;
-        }
-        self.awaiting_level.remove(&source);
         let (bodies, guard, state) = (Arc::clone(&self.bodies), self.guard.clone(), state.clone());
         let (all, last, replicas) = (self.catalogs(), self.last.get(&source).cloned(), self.replicas.clone());
         let inherited = self.inherited.get(&source).cloned();

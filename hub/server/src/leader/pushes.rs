@@ -7,7 +7,6 @@ use std::sync::Arc;
 use hub_core::publish::EarlierHead;
 use hub_core::state::Fleet;
 use hub_core::state::command::{BundleHead, Command, PushedCommit};
-use hub_desired::feature::Feature;
 use tokio::task::spawn_blocking;
 
 use crate::limits;
@@ -19,15 +18,10 @@ pub(super) async fn add_commits(commands: &mut [Command], fleet: &Fleet, bodies:
     let Some(Command::Publish(publish)) = commands.last() else { return };
     let accepted = fleet.sources().get(&publish.source).and_then(|source| source.head.as_ref());
     let is_new = accepted.is_none_or(|head| head.commit != publish.commit);
-    let adds_history = is_new && fleet.supports(Feature::CommitHistory);
-    let base = accepted.filter(|_| fleet.supports(Feature::TrackRecords));
-    if !adds_history && base.is_none() {
-        return;
-    }
     let (bodies, digest) = (Arc::clone(bodies), publish.defects);
     let commit = publish.commit.clone();
     let Ok(Some(stored)) = spawn_blocking(move || bodies.defects(&digest)).await else { return };
-    if let Some(base) = base {
+    if let Some(base) = accepted {
         let last_change = |name: &str| fleet.bundles().get(name)?.past.changes().last_commit();
         let policies = |name: &str| {
             let held_since = last_complete_head(&stored.earlier, name);
@@ -37,7 +31,10 @@ pub(super) async fn add_commits(commands: &mut [Command], fleet: &Fleet, bodies:
             set_image_policies(command.bundle_heads_mut(), policies, &commit);
         }
     }
-    let Some(Command::Publish(publish)) = commands.last_mut().filter(|_| adds_history) else { return };
+    if !is_new {
+        return;
+    }
+    let Some(Command::Publish(publish)) = commands.last_mut() else { return };
     let notes = pushed_with(&stored.commits, &commit);
     publish.push.is_incomplete = accepted.is_some() && notes.iter().any(|note| !note.is_contiguous);
     publish.add_commits(notes.iter().map(|note| PushedCommit {

@@ -78,7 +78,7 @@ impl Relay {
     /// Requeues reports that Fleet does not reflect. An older report may have reached the leader after a newer one.
     fn requeue_unapplied(&mut self, fleet: &Fleet) {
         let before = self.checked.replace(fleet.clone());
-        let reports = match before.as_ref().and_then(|before| affected_reports(before, fleet)) {
+        let reports = match before.as_ref().map(|before| affected_reports(before, fleet)) {
             Some(affected) => {
                 affected.into_iter().filter_map(|(cluster, bundle)| self.status.own_report(cluster, bundle)).collect()
             }

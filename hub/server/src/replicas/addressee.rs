@@ -6,7 +6,7 @@ use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// The replica's id, in decimal. Releases before 0.6.0 neither send nor read it.
+/// The replica's id, in decimal.
 const HEADER: &str = "drover-replica";
 
 #[derive(Clone, Copy, Debug)]
@@ -20,17 +20,13 @@ impl Interceptor for Addressee {
 }
 
 impl Addressee {
-    /// Refuses a call that names another replica.
+    /// Refuses a call that does not name this replica.
     pub(crate) fn check(self, metadata: &MetadataMap) -> Result<(), Status> {
         match metadata.get(HEADER) {
-            Some(named) if *named != self.0.to_string() => Err(wrong_replica()),
-            _ => Ok(()),
+            Some(named) if *named == self.0.to_string() => Ok(()),
+            _ => Err(Status::unavailable("this address belongs to a different replica")),
         }
     }
-}
-
-pub(crate) fn wrong_replica() -> Status {
-    Status::unavailable("this address belongs to a different replica")
 }
 
 #[cfg(test)]
@@ -40,10 +36,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refuses_only_calls_that_name_another_replica() {
+    fn accepts_only_calls_that_name_this_replica() {
         let named = Addressee(u64::MAX).call(Request::new(())).unwrap();
         assert!(Addressee(u64::MAX).check(named.metadata()).is_ok());
         assert_eq!(Addressee(7).check(named.metadata()).unwrap_err().code(), tonic::Code::Unavailable);
-        assert!(Addressee(7).check(&MetadataMap::new()).is_ok(), "the call of an older release");
+        assert!(Addressee(7).check(&MetadataMap::new()).is_err());
     }
 }

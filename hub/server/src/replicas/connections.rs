@@ -10,7 +10,7 @@ use hub_raft::{Lane, Network, SendError};
 use parking_lot::Mutex;
 use proto_dial::{Dialer, Identity, Tls, Trust};
 use proto_wire::peer::LogMessage;
-use proto_wire::peer::peer_client::PeerClient;
+use proto_wire::peer::peer_v2_client::PeerV2Client;
 use tokio::sync::watch;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -23,7 +23,9 @@ use crate::limits;
 /// The response to every request from a removed replica. Replicas compare this text, so it must not change.
 pub(crate) const REMOVED: &str = "this replica was removed from the hub";
 
-pub(crate) type Client = PeerClient<InterceptedService<Channel, Addressee>>;
+pub(super) const OTHER_RELEASE: &str = "it runs another release of drover-hub; upgrade all replicas";
+
+pub(crate) type Client = PeerV2Client<InterceptedService<Channel, Addressee>>;
 
 /// The connection pool. Clones share it.
 #[derive(Clone)]
@@ -90,7 +92,7 @@ impl PeerConnections {
             }
         };
         let max = limits::REPLICA_MESSAGE_BYTES_MAX;
-        let client = PeerClient::with_interceptor(channel, Addressee(to));
+        let client = PeerV2Client::with_interceptor(channel, Addressee(to));
         Ok(client.max_decoding_message_size(max).max_encoding_message_size(max))
     }
 
@@ -125,20 +127,22 @@ impl PeerConnections {
 impl Network for PeerConnections {
     async fn call(&self, to: u64, address: &str, lane: Lane, message: Vec<u8>) -> Result<Vec<u8>, SendError> {
         let mut client = self.client(to, address, Traffic::Log(lane)).map_err(|status| unanswered(&status))?;
-        let response = client.log(LogMessage { message: message.into(), to }).await;
+        let response = client.log(LogMessage { message: message.into() }).await;
         response.map(|response| response.into_inner().message.into()).map_err(|status| unanswered(&status))
     }
 }
 
 fn unanswered(status: &Status) -> SendError {
-    if is_removed_error(status) {
-        return SendError::Removed;
-    }
-    match status.code() {
-        // Every release answers this way to a Raft message that it cannot decode.
-        Code::InvalidArgument => SendError::Unsupported,
-        _ => SendError::Unreachable(status.message().to_owned()),
-    }
+    if is_removed_error(status) { SendError::Removed } else { SendError::Unreachable(cause(status).to_owned()) }
+}
+
+/// Whether the error comes from a replica with another fleet level, whose service has another name.
+pub(super) fn is_other_release(status: &Status) -> bool {
+    status.code() == Code::Unimplemented
+}
+
+pub(super) fn cause(status: &Status) -> &str {
+    if is_other_release(status) { OTHER_RELEASE } else { status.message() }
 }
 
 /// Whether the error means that this replica was removed from the hub.

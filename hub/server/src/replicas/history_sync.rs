@@ -9,7 +9,7 @@ use std::time::Duration;
 use hub_core::history::{Segment, Wanted, decode, encode};
 use proto_wire::peer::{HistoryRequest, HistoryResponse};
 use tokio::task::spawn_blocking;
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::debug;
 
 use super::{Replicas, Traffic, with_timeout};
@@ -36,13 +36,9 @@ impl HistorySync {
             let mut wait_secs =
                 if others.is_empty() { limits::HISTORY_SYNC_RETRY_SECS } else { limits::HISTORY_SYNC_SECS };
             for member in others {
-                match self.fill_from(member.id).await {
-                    // A replica of an older release has no history.
-                    Err(status) if status.code() != Code::Unimplemented => {
-                        debug!(replica = format!("{:016x}", member.id), "cannot fetch history: {}", status.message());
-                        wait_secs = limits::HISTORY_SYNC_RETRY_SECS;
-                    }
-                    _ => {}
+                if let Err(status) = self.fill_from(member.id).await {
+                    debug!(replica = format!("{:016x}", member.id), "cannot fetch history: {}", status.message());
+                    wait_secs = limits::HISTORY_SYNC_RETRY_SECS;
                 }
             }
             let _ = tokio::time::timeout(Duration::from_secs(wait_secs), self.history.span_started()).await;

@@ -12,7 +12,6 @@ mod health;
 mod history_sync;
 mod join;
 mod learners;
-mod legacy_query;
 mod links;
 pub(crate) mod readiness;
 pub(crate) mod report_codec;

@@ -10,6 +10,7 @@ use hub_core::sync::progress::Fault;
 use proto_wire::peer;
 use tracing::{info, warn};
 
+use super::connections::OTHER_RELEASE;
 use crate::limits;
 use crate::metrics::Metrics;
 use crate::replicas::{BodySync, Replicas};
@@ -48,13 +49,26 @@ impl Replicas {
         peer::Readiness { reason: reason.map(|reason| reason.to_string()).unwrap_or_default(), is_fault }
     }
 
-    /// `None` if the replica is unreachable, or too old to report it.
+    /// Whether a rolling upgrade may go on although this replica is not ready: it has no leader before a majority runs
+    /// this release, and the replicas of the old one serve until then.
+    pub(crate) fn awaits_upgrade_of_others(&self) -> bool {
+        let voters = self.voters();
+        matches!(self.readiness(), Err(NotReady::NoLeader | NotReady::Faulty(Fault::NoLeader)))
+            && !self.log().state().is_converted()
+            && voters.contains(&self.own_id())
+            && voters.iter().any(|id| self.status.remote().is_other_release(*id))
+    }
+
+    /// `None` if the replica is unreachable.
     pub(crate) fn readiness_of(&self, id: u64) -> Option<peer::Readiness> {
         if id == self.own_id() {
             return Some(self.readiness_message());
         }
+        if self.status.remote().is_other_release(id) {
+            return Some(peer::Readiness { reason: OTHER_RELEASE.into(), is_fault: true });
+        }
         let reported = self.status.remote().readiness(id)?;
-        // The replica does not learn of the loss if its old log lacks the leader's address, or its release is older.
+        // The replica does not learn of the loss if its old log lacks the leader's address.
         let reverted = peer::Readiness { reason: Fault::LogReverted.to_string(), is_fault: true };
         Some(if self.has_lost_entries(id) { reverted } else { reported })
     }

@@ -37,8 +37,8 @@ pub(super) fn session_id(session: Session) -> SessionId {
     SessionId { incarnation: session.incarnation, number: session.number }
 }
 
-/// The inverse of [`encode`]. Replicas of the previous version send no session.
-pub(crate) fn decode(report: &ClusterReport) -> Result<(Option<SessionId>, Report), Status> {
+/// The inverse of [`encode`].
+pub(crate) fn decode(report: &ClusterReport) -> Result<(SessionId, Report), Status> {
     let bad =
         |what: String| Status::invalid_argument(format!("invalid report from cluster {}: {what}", report.cluster));
     let mut reader = to_hub::Reader::default();
@@ -46,7 +46,7 @@ pub(crate) fn decode(report: &ClusterReport) -> Result<(Option<SessionId>, Repor
         let message =
             proto_wire::sync::SpokeMessage::decode(message.clone()).map_err(|error| bad(error.to_string()))?;
         match reader.accept(message).map_err(|error| bad(error.to_string()))? {
-            Some(ToHub::Report(decoded)) => return Ok((report.session.map(session_id), decoded)),
+            Some(ToHub::Report(decoded)) => return Ok((session_id(report.session.unwrap_or_default()), decoded)),
             Some(_) => return Err(bad("unexpected message type".into())),
             None => {}
         }

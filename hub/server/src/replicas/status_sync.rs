@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_core::planner::PlannerInputs;
-use hub_core::state::LEVEL;
 use hub_core::sync::transit::Transit;
 use hub_views::status::Connection;
 use prost::Message as _;
@@ -45,18 +44,13 @@ impl StatusSync {
 
     /// Sends the full status and then every change, until the receiver disconnects or the hub stops. The receiver must
     /// not hear of the stream before it `began`.
-    pub(crate) async fn send(
-        self,
-        request: RememberRequest,
-        began: Instant,
-        out: mpsc::Sender<Result<Memory, Status>>,
-    ) {
+    pub(crate) async fn send(self, began: Instant, out: mpsc::Sender<Result<Memory, Status>>) {
         let (mut changes, mut leader, mut stop) = (self.status.changes(), self.replicas.leader(), self.stop.clone());
         let (mut applied, mut sent) = (self.log.subscribe(), 0);
         loop {
             changes.mark_unchanged();
             leader.mark_unchanged();
-            let (clusters, counter) = self.status.changed_since(sent, request.accepts_amendments);
+            let (clusters, counter) = self.status.changed_since(sent);
             // A stopping replica drops its spokes, which is no outage of theirs.
             if *stop.borrow() {
                 return;
@@ -78,14 +72,13 @@ impl StatusSync {
                     leads,
                     applied_index,
                     mark,
-                    level: LEVEL,
                     unix_millis,
                     around: inputs,
                     readiness: Some(self.replicas.readiness_message()),
                     address: self.replicas.own_address(),
                     copies: self.replicas.copies(),
                     links: self.replicas.own_links(),
-                    stream_millis: Some(began.elapsed().as_millis() as u64),
+                    stream_millis: began.elapsed().as_millis() as u64,
                 };
                 if out.send(Ok(memory)).await.is_err() {
                     return;
@@ -149,10 +142,14 @@ impl StatusSync {
             }
             let is_reachable = self.status.remote().progress(id).is_some();
             // Log only the first of consecutive failures.
-            if let Err(status) = ended.as_ref().map_err(|status| status.message()).map_err(str::to_owned)
+            if let Err(status) = &ended
                 && (is_reachable || was_reachable)
             {
-                warn!(replica = %ReplicaId(id), reason = status, "replica is unreachable");
+                warn!(replica = %ReplicaId(id), reason = connections::cause(status), "replica is unreachable");
+            }
+            // It stays known while that replica restarts, which is when a rolling upgrade asks for it.
+            if ended.as_ref().is_err_and(connections::is_other_release) {
+                self.status.remote().set_other_release(id, true);
             }
             if ended.is_err_and(|status| connections::is_removed_error(&status)) {
                 self.replicas.raft.stop_as_removed();
@@ -166,8 +163,7 @@ impl StatusSync {
 
     async fn receive_stream(&self, id: u64) -> Result<StreamEnd, Status> {
         let mut client = self.replicas.client_for(id, connections::Traffic::Status)?;
-        let mut stream =
-            with_timeout(client.remember(RememberRequest { accepts_amendments: true })).await?.into_inner();
+        let mut stream = with_timeout(client.remember(RememberRequest {})).await?.into_inner();
         let began = Instant::now();
         let mut transit = Transit::default();
         while let Some(memory) = stream.message().await? {
@@ -177,15 +173,12 @@ impl StatusSync {
                 info!(replica = %ReplicaId(id), "replica is reachable");
             }
             let sources = memory.leads.then(|| memory.sources.into_iter().map(decode_source).collect());
-            self.status.remote().set_level(id, memory.level);
+            self.status.remote().set_other_release(id, false);
             self.status.remote().set_readiness(id, memory.readiness);
             self.status.remote().set_addresses(id, memory.address, memory.copies);
             self.status.remote().set_links(id, memory.links);
-            if memory.unix_millis > 0 {
-                let received = began.elapsed().as_millis() as u64;
-                let delay_millis = memory.stream_millis.map_or(0, |sent| transit.delay_millis(sent, received));
-                self.status.remote().set_clock(id, memory.unix_millis, delay_millis);
-            }
+            let delay_millis = transit.delay_millis(memory.stream_millis, began.elapsed().as_millis() as u64);
+            self.status.remote().set_clock(id, memory.unix_millis, delay_millis);
             if let Some(inputs) = PlannerInputs::decode(&memory.around) {
                 self.status.set_planner_inputs(&inputs);
             }

@@ -98,7 +98,7 @@ fn has_same_requests(before: &Fleet, now: &Fleet) -> bool {
     before.bundles().ptr_eq(now.bundles())
         && before.lost().ptr_eq(now.lost())
         && before.clusters().ptr_eq(now.clusters())
-        && (before.level(), before.recovery()) == (now.level(), now.recovery())
+        && before.recovery() == now.recovery()
 }
 
 struct Job<'a> {

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 use hub_core::state::command::Command;
 use hub_desired::desired::RenderInput;
-use hub_desired::feature::Feature;
 use hub_git::{FetchError, Fetcher, ReadError, Schedule};
 use tracing::{Instrument as _, Span, debug, debug_span, info, warn};
 
@@ -267,9 +266,6 @@ impl Poller {
 
     /// Records the commits that were pushed between two fetches, because a pipeline may wait for one of them.
     async fn record_skipped(&self, accepted: &str, head: &str) -> Result<(), SourceError> {
-        if !self.service.log.state().fleet().supports(Feature::SkippedCommits) {
-            return Ok(());
-        }
         let max = crate::limits::SKIPPED_COMMITS_KEPT;
         let commits = hub_git::commits_between(self.preparer.mirror(), accepted, head, max).await?;
         if commits.is_empty() {

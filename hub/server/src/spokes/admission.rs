@@ -43,7 +43,7 @@ pub(super) async fn admitted(
         }
         Err(Denied::Quarantined(reason)) => {
             let refusal = admission::refusal(reason);
-            let command = admission::quarantine(state.fleet(), known, cluster, reason);
+            let command = admission::quarantine(known, cluster, reason);
             if let Err(error) = server.leader.command(command).await {
                 // The cluster may have been replaced in the meantime.
                 warn!(cluster, reason = refusal.message(), %error, "cannot record the quarantine");

@@ -9,7 +9,7 @@ use proto_model::query::{Answer, Query, QueryKind, Question};
 use proto_wire::convert::query::{read_answer, read_query, write_answer, write_query};
 use proto_wire::{peer, sync};
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::log_relay::LogRelay;
 use super::query_queue::Outcome;
@@ -20,8 +20,6 @@ use crate::status::{ClusterSnapshot, StatusStore};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum QueryError {
-    #[error("the spoke is connected to replica {0:016x}, which is too old for this request; upgrade it")]
-    OldReplica(u64),
     #[error("the spoke's answer does not fit the question; check its version with `drover get clusters -o wide`")]
     WrongAnswer,
     #[error(transparent)]
@@ -31,7 +29,6 @@ pub(crate) enum QueryError {
 impl From<QueryError> for Status {
     fn from(error: QueryError) -> Self {
         match error {
-            QueryError::OldReplica(_) => Self::failed_precondition(error.to_string()),
             QueryError::WrongAnswer => Self::internal(error.to_string()),
             QueryError::Other(status) => status,
         }
@@ -101,10 +98,7 @@ impl SpokeCaller {
         let query = write_query(0, query).encode_to_vec().into();
         let request = peer::QueryRequest { cluster: cluster.to_owned(), query };
         // No timeout here: the other replica limits how long it waits for the spoke.
-        let answer = match self.replicas.client(replica)?.query(request).await {
-            Err(status) if status.code() == Code::Unimplemented => return Err(QueryError::OldReplica(replica)),
-            response => response?.into_inner().answer,
-        };
+        let answer = self.replicas.client(replica)?.query(request).await?.into_inner().answer;
         let result = sync::Answer::decode(answer).ok().and_then(|answer| read_answer(answer).ok());
         Ok(result.ok_or(QueryError::WrongAnswer)?.map(Arc::new))
     }
@@ -112,7 +106,7 @@ impl SpokeCaller {
     /// Answers a query that another replica forwarded.
     pub(crate) async fn ask_for_peer(&self, request: peer::QueryRequest) -> Result<peer::QueryResponse, Status> {
         let query = sync::Query::decode(request.query).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let query = read_query(query).map_err(|error| Status::unimplemented(error.to_string()))?;
+        let query = read_query(query).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let outcome = call(&request.cluster, &*self.stream(&request.cluster)?, query).await?;
         Ok(peer::QueryResponse { answer: write_answer(0, outcome.as_deref()).encode_to_vec().into() })
     }

@@ -7,7 +7,7 @@ use proto_model::query::Question;
 use proto_wire::{peer, status as wire};
 use tonic::{Code, Status};
 
-use super::caller::{QueryError, SpokeCaller};
+use super::caller::SpokeCaller;
 use super::log_relay::LogStream;
 use crate::limits;
 
@@ -26,10 +26,7 @@ impl SpokeCaller {
 
     async fn forward_log(&self, replica: u64, request: &wire::StreamLogsRequest) -> Result<LogStream, Status> {
         let request = peer::RelayLogsRequest { request: request.encode_to_vec().into() };
-        let messages = match self.replicas().exclusive_client(replica)?.relay_logs(request).await {
-            Err(status) if status.code() == Code::Unimplemented => return Err(QueryError::OldReplica(replica).into()),
-            response => response?.into_inner(),
-        };
+        let messages = self.replicas().exclusive_client(replica)?.relay_logs(request).await?.into_inner();
         let decode = move |message: Result<peer::RelayLogsResponse, Status>| match message {
             Ok(message) => {
                 wire::StreamLogsResponse::decode(message.response).map_err(|error| Status::internal(error.to_string()))

@@ -46,7 +46,6 @@ impl ProfileWriter {
         match update {
             // The variables stay in memory, because a commit may admit more of them.
             ProfileUpdate::Discard => profile.facts.clear(),
-            ProfileUpdate::AwaitLevel => {}
             ProfileUpdate::AwaitMillis(millis) => self.due_at = after(millis),
             ProfileUpdate::Store(command) => {
                 if let Err(error) = Box::pin(server.leader.command(*command)).await {

@@ -214,12 +214,10 @@ impl<'a> SpokeStream<'a> {
         admitted: admission::Admitted,
     ) -> Result<Self, End> {
         let session = admitted.session;
-        server.leader.command(admitted.attach(server.log.state().fleet(), cluster, &hello)).await.map_err(
-            |refused| {
-                debug!(cluster, %refused, "attach refused");
-                End::Refused(Refusal::Retry)
-            },
-        )?;
+        server.leader.command(admitted.attach(cluster, &hello)).await.map_err(|refused| {
+            debug!(cluster, %refused, "attach refused");
+            End::Refused(Refusal::Retry)
+        })?;
         let stream = server.registry.attach(cluster, session, &hello).ok_or(End::Refused(Refusal::Displaced))?;
         let opened = Self::open(server, cluster, peer, &hello, session, Arc::clone(&stream));
         if opened.is_err() {
@@ -364,7 +362,7 @@ impl<'a> SpokeStream<'a> {
         }
         let Some(item) = self.session.next(&*self.server.bodies) else {
             if let Some((id, query)) = self.stream.queries.next(Instant::now()) {
-                let query = to_spoke::encode_query(id, &query, &self.stream.capabilities).map_err(unencodable)?;
+                let query = to_spoke::encode_query(id, &query).map_err(unencodable)?;
                 self.sending = Some(sending(&query, false));
             } else if let Some(request) = self.fields.take_unsent() {
                 self.sending = Some(sending(&encoded(&ToSpoke::FieldRequest(request))?, false));
@@ -420,7 +418,6 @@ impl<'a> SpokeStream<'a> {
         }
     }
 
-    /// Not part of `attach`, because the hub may reach the level that stores a property while the stream is open.
     fn unstored_properties(&self) -> Vec<(&'static str, Box<Command>)> {
         let state = self.server.log.state();
         let (fleet, cluster, id) = (state.fleet(), self.cluster, self.id);

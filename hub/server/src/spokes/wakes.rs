@@ -104,7 +104,7 @@ fn changed_clusters(before: &Fleet, now: &Fleet) -> RoaringBitmap {
     // Suspensions are sent again when a recovered hub is resumed.
     let is_resumed = before.recovery().is_some() && now.recovery().is_none();
     let has_new_fields = before.live_fields().diff(now.live_fields()).next().is_some();
-    if is_resumed || has_new_fields || before.level() != now.level() {
+    if is_resumed || has_new_fields {
         return now.names().keys().copied().collect();
     }
     let mut clusters = RoaringBitmap::new();

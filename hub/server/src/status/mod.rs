@@ -165,12 +165,12 @@ impl StatusStore {
     }
 
     /// The local clusters that changed after counter value `change` (all for 0), and the current counter value.
-    pub(crate) fn changed_since(&self, change: u64, may_amend: bool) -> (Vec<(String, ClusterUpdate)>, u64) {
+    pub(crate) fn changed_since(&self, change: u64) -> (Vec<(String, ClusterUpdate)>, u64) {
         let mut clusters = self.clusters.write();
         let counter = *self.changes.borrow();
         let all = clusters.iter_mut().map(|(name, entry)| (name, entry.get_mut()));
         let changed = all.filter(|(_, entry)| entry.changed_at > change);
-        let update = |entry: &ClusterStatus| match may_amend && entry.replaced_at <= change {
+        let update = |entry: &ClusterStatus| match entry.replaced_at <= change {
             true => ClusterUpdate::Amendment(entry.snapshot(change)),
             false => ClusterUpdate::Whole(entry.snapshot(0)),
         };
@@ -413,12 +413,13 @@ mod tests {
         remote.change_log().take();
         // The number of reports sent, and whether the copy is complete.
         let mut sync = || {
-            let (updates, counter) = status.changed_since(sent, true);
+            let (updates, counter) = status.changed_since(sent);
             sent = counter;
             let (ClusterUpdate::Whole(one) | ClusterUpdate::Amendment(one)) = &updates[0].1;
             let (count, is_complete) = (one.reports.len(), remote.merge(1, updates, None, 1));
-            let copy = remote.with_cluster("a", |_, one| ClusterUpdate::Whole(one.clone()));
-            assert_eq!(copy.as_ref(), is_complete.then_some(&status.changed_since(0, false).0[0].1));
+            let copy = remote.with_cluster("a", |_, one| one.clone());
+            let (ClusterUpdate::Whole(all) | ClusterUpdate::Amendment(all)) = &status.changed_since(0).0[0].1;
+            assert_eq!(copy.as_ref(), is_complete.then_some(all));
             (count, is_complete)
         };
         for bundle in ["main/db", "main/mail", "main/web"] {

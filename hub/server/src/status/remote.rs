@@ -63,8 +63,8 @@ struct ReplicaStatus {
     applied_index: Option<u64>,
     /// Its latest state digest.
     digest: Option<StateDigest>,
-    /// The highest fleet level that it supports.
-    level: u32,
+    /// Whether it answers, but lacks the service of this release's replicas.
+    is_other_release: bool,
     clock: Option<Clock>,
     readiness: Option<Readiness>,
     /// The addresses with which its process runs.
@@ -143,8 +143,12 @@ impl RemoteStatus {
         self.replicas.lock().entry(replica).or_default().digest = Some(digest);
     }
 
-    pub(crate) fn set_level(&self, replica: u64, level: u32) {
-        self.replicas.lock().entry(replica).or_default().level = level;
+    pub(crate) fn set_other_release(&self, replica: u64, is_other_release: bool) {
+        self.replicas.lock().entry(replica).or_default().is_other_release = is_other_release;
+    }
+
+    pub(crate) fn is_other_release(&self, replica: u64) -> bool {
+        self.replicas.lock().get(&replica).is_some_and(|status| status.is_other_release)
     }
 
     pub(crate) fn set_clock(&self, replica: u64, unix_millis: u64, delay_millis: u64) {
@@ -167,7 +171,7 @@ impl RemoteStatus {
         self.replicas.lock().entry(replica).or_default().readiness = readiness;
     }
 
-    /// `None` if the replica is unreachable, or too old to report it.
+    /// `None` if the replica is unreachable.
     pub(crate) fn readiness(&self, replica: u64) -> Option<Readiness> {
         self.replicas.lock().get(&replica)?.readiness.clone()
     }
@@ -179,7 +183,7 @@ impl RemoteStatus {
         status.copies = copies;
     }
 
-    /// `None` if the replica is unreachable, or too old to report it.
+    /// `None` if the replica is unreachable.
     pub(crate) fn address(&self, replica: u64) -> Option<String> {
         self.replicas.lock().get(&replica)?.address.clone()
     }
@@ -196,12 +200,6 @@ impl RemoteStatus {
     pub(crate) fn links(&self) -> Vec<(u64, Link)> {
         let all = self.replicas.lock();
         all.iter().flat_map(|(id, status)| status.links.iter().map(move |link| (*id, *link))).collect()
-    }
-
-    /// The highest fleet level that a replica supports; `None` if it is unreachable.
-    pub(crate) fn level(&self, replica: u64) -> Option<u32> {
-        let all = self.replicas.lock();
-        all.get(&replica).filter(|status| status.applied_index.is_some()).map(|status| status.level)
     }
 
     /// The latest state digest of each replica.

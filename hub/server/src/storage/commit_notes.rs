@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::planner::guard::UnrenderedKeep;
 use hub_core::state::Fleet;
-use hub_desired::feature::Feature;
 use hub_git::CommitInfo;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +20,7 @@ pub struct CommitNote {
     pub author: String,
     pub subject: String,
     pub unix_secs: i64,
-    /// The full names of the bundles that it touches. From level 9, like the fields below.
+    /// The full names of the bundles that it touches. Like the fields below.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub bundles: BTreeSet<String>,
     /// Whether it was never the head, but came with the nearest head before it in the list.
@@ -33,7 +32,7 @@ pub struct CommitNote {
     /// The bundles of which earlier commits were dropped from the list.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub cut_bundles: BTreeSet<String>,
-    /// The ImagePolicies that it updates; empty unless the hub wrote it. From level 11.
+    /// The ImagePolicies that it updates; empty unless the hub wrote it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub image_policies: BTreeSet<String>,
     /// Whether it adds or removes a marker that may keep an object, and that may be in no release.
@@ -86,13 +85,9 @@ pub(crate) fn unrendered_keeps(notes: &[CommitNote]) -> Vec<UnrenderedKeep> {
 pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<CommitNote>) -> Vec<CommitNote> {
     // The same head must give the same body, or it would be published again.
     let is_new = |head: &&CommitNote| earlier.first().is_none_or(|last| last.id != head.id);
-    let Some(head) = push.notes.first().filter(is_new).filter(|_| fleet.supports(Feature::CommitNotes)) else {
+    if push.notes.first().filter(is_new).is_none() {
         return earlier;
-    };
-    let CommitNote { id, author, subject, unix_secs, .. } = head.clone();
-    let plain =
-        Push { notes: vec![CommitNote { id, author, subject, unix_secs, ..CommitNote::default() }], ..Push::default() };
-    let push = if fleet.supports(Feature::CommitRanges) { push } else { &plain };
+    }
     let prefix = format!("{source}/");
     let mut used = Vec::new();
     for (name, bundle) in fleet.bundles().iter().filter(|(name, _)| name.starts_with(&prefix)) {
@@ -116,10 +111,7 @@ pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<Co
         commits.dedup();
         used.push((name.as_str(), commits));
     }
-    let mut notes = joined(push, earlier);
-    if !fleet.supports(Feature::TrackRecords) {
-        notes.iter_mut().for_each(|note| note.image_policies.clear());
-    }
+    let notes = joined(push, earlier);
     // The previous head is kept too, because a rollout that is still queued may come to refer to it.
     trimmed(notes, &Releases::from_iter(used), push.notes.len() + 1, limits::COMMIT_NOTES_MAX)
 }
@@ -244,26 +236,19 @@ mod tests {
     }
 
     #[test]
-    fn notes_wait_for_the_level_and_unused_ones_are_dropped() {
-        let mut fleet = Fleet::new("hub");
-        assert_eq!(retained(&fleet, "main", &push("1", None), Vec::new()), []);
-        fleet.edit_for_test().level = Feature::CommitNotes.level();
+    fn only_a_new_head_adds_notes() {
+        let fleet = Fleet::new("hub");
         let earlier = vec![note("2"), note("1")];
         assert_eq!(retained(&fleet, "main", &push("2", None), earlier.clone()), earlier);
         let pushed = push("4:web 3", Some("2"));
-        assert_eq!(retained(&fleet, "main", &pushed, earlier.clone()), [note("4"), note("2")]);
-        fleet.edit_for_test().level = Feature::CommitRanges.level();
         assert_eq!(pushed_with(&retained(&fleet, "main", &pushed, earlier), "4"), pushed.notes);
     }
 
     #[test]
-    fn image_policies_wait_for_their_level() {
-        let mut fleet = Fleet::new("hub");
+    fn notes_keep_their_image_policies() {
+        let fleet = Fleet::new("hub");
         let mut pushed = push("1:web", None);
         pushed.notes[0].image_policies.insert("proxy".into());
-        fleet.edit_for_test().level = Feature::TrackRecords.level() - 1;
-        assert_eq!(retained(&fleet, "main", &pushed, Vec::new()), push("1:web", None).notes);
-        fleet.edit_for_test().level = Feature::TrackRecords.level();
         assert_eq!(retained(&fleet, "main", &pushed, Vec::new()), pushed.notes);
     }
 

@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::publish::EarlierHead;
-use hub_core::state::Fleet;
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::{Defect, DefectReason};
 use hub_views::status::HeadDefects;
 use proto_model::Digest;
@@ -29,7 +27,7 @@ pub struct Defects {
     /// The head and earlier commits, newest first. They are stored because only the leader has a Git mirror.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commits: Vec<CommitNote>,
-    /// Oldest first. From level 12.
+    /// Oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<EarlierHead>,
 }
@@ -50,7 +48,7 @@ pub struct RenderNote {
 }
 
 impl Defects {
-    /// Below level 9, only its text shows that a bundle is still being rendered.
+    /// In a list that 0.1.0 has stored, only its text shows that a bundle is still being rendered.
     pub(crate) fn decode(body: &[u8]) -> Option<Self> {
         let mut found: Self = serde_json::from_slice(body).ok()?;
         for defect in
@@ -59,15 +57,6 @@ impl Defects {
             defect.reason.get_or_insert(DefectReason::Rendering);
         }
         Some(found)
-    }
-
-    /// Leaves out the reasons while a replica may be too old to decode them.
-    pub(crate) fn readable_by(mut self, fleet: &Fleet) -> Self {
-        if !fleet.supports(Feature::ReasonCodes) {
-            let notes = self.notes.iter_mut().map(|entry| &mut entry.note);
-            self.defects.iter_mut().chain(notes).for_each(|defect| defect.reason = None);
-        }
-        self
     }
 
     /// A bundle that was already defective in `before`, the previous commit's list, keeps its timestamp.
@@ -135,21 +124,15 @@ mod tests {
     }
 
     #[test]
-    fn reasons_are_stored_from_their_level_and_rendering_is_known_at_any() {
+    fn reasons_are_stored_and_rendering_is_known_without_one() {
         let all = vec![
-            Defect::new("a", 1, "is still being rendered").with_reason(DefectReason::Rendering),
+            Defect::new("a", 1, "is still being rendered"),
             Defect::new("b", 1, "wrong").with_reason(DefectReason::NotPinned),
         ];
-        let mut fleet = Fleet::new("hub");
-        for (level, second) in [(8, None), (9, Some(DefectReason::NotPinned))] {
-            fleet.edit_for_test().level = level;
-            let body =
-                serde_json::to_string(&Defects::of(all.clone(), None, 1).readable_by(&fleet)).unwrap_or_default();
-            assert_eq!(body.contains("reason"), level == 9, "{body}");
-            let read = Defects::decode(body.as_bytes()).unwrap_or_default().defects;
-            let reasons: Vec<_> = read.iter().map(|defect| defect.reason).collect();
-            assert_eq!(reasons, [Some(DefectReason::Rendering), second]);
-        }
+        let body = serde_json::to_string(&Defects::of(all, None, 1)).unwrap_or_default();
+        let read = Defects::decode(body.as_bytes()).unwrap_or_default().defects;
+        let reasons: Vec<_> = read.iter().map(|defect| defect.reason).collect();
+        assert_eq!(reasons, [Some(DefectReason::Rendering), Some(DefectReason::NotPinned)]);
     }
 
     #[test]

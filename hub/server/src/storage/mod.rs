@@ -8,9 +8,12 @@ pub mod data_dir;
 pub mod defects;
 pub(crate) mod gc;
 pub(crate) mod history;
+mod state;
 pub mod state_machine;
 
 pub(crate) use body_cache::{BodyCache, EncodedPart};
 pub(crate) use data_dir::DataDir;
 pub(crate) use defects::{Defects, RenderNote};
+pub(crate) use state::State;
+pub use state::StateError;
 pub(crate) use state_machine::{Applied, FleetMachine, FleetState, LogReader, Outcome, Raft};

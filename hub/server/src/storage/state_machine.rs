@@ -5,8 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hub_core::history;
 use hub_core::state::command::Entry;
-use hub_core::state::{CommandOutput, Fleet, LEVEL, Refused, unsupported_level};
+use hub_core::state::{CommandOutput, Fleet, Refused};
+use hub_migrate::{OldFleet, Replayed};
 use hub_raft::{InitError, Machine, Stop};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -16,6 +18,7 @@ use tonic::Status;
 
 use super::data_dir::DataDir;
 use super::history::Journal;
+use super::state::State;
 use crate::limits;
 
 pub type Raft = hub_raft::Raft<FleetMachine>;
@@ -24,7 +27,7 @@ pub type Applied = hub_raft::Applied<FleetMachine>;
 
 #[derive(Clone)]
 pub struct FleetMachine {
-    fleet: Fleet,
+    state: State,
     /// Fleet at the last revision at which replicas compare state digests, until it is taken. Clones share it.
     checkpoint: Arc<Mutex<Option<Fleet>>>,
     /// An output only: it never affects the state.
@@ -32,13 +35,32 @@ pub struct FleetMachine {
 }
 
 impl FleetMachine {
-    pub fn new(fleet: Fleet) -> Self {
-        Self { journal: Journal::new(&fleet), fleet, checkpoint: Arc::default() }
+    /// The machine before the first entry, which any release may have written.
+    pub fn initial(hub_id: &str) -> Self {
+        Self::new(OldFleet::new(hub_id).into())
     }
 
-    pub fn into_fleet(self) -> Fleet {
-        self.fleet
+    pub(crate) fn new(state: State) -> Self {
+        Self { journal: Journal::new(&state), state, checkpoint: Arc::default() }
     }
+
+    /// The state in the form of this release.
+    pub fn converted(&self) -> Result<&Fleet, hub_migrate::Error> {
+        self.state.converted()
+    }
+
+    /// Applies an entry of an earlier release. Nobody waits for its outcome.
+    fn replay(&mut self, mut old: OldFleet, entry: &[u8]) -> Result<Vec<u8>, Stop> {
+        if let Replayed::Applied(record) = old.replay(entry).map_err(stop)? {
+            self.state = old.into();
+            self.journal.record(record.map(|record| *record), &self.state);
+        }
+        Ok(Vec::new())
+    }
+}
+
+fn stop(error: impl std::error::Error) -> Stop {
+    Stop(error.to_string())
 }
 
 /// The result of applying an entry, returned to the leader that proposed it.
@@ -76,38 +98,39 @@ impl Outcome {
 
 impl Machine for FleetMachine {
     fn apply(&mut self, _: u64, entry: &[u8]) -> Result<Vec<u8>, Stop> {
-        let entry = Entry::decode(entry).map_err(|error| Stop(error.to_string()))?;
-        if let Some(level) = unsupported_level(&entry) {
-            let message = format!(
-                "the hub moved to fleet level {level}, but this version supports only up to {LEVEL}; \
-                     upgrade drover-hub"
-            );
-            return Err(Stop(message));
+        if let State::Old(state) = &self.state
+            && entry.starts_with(&[hub_migrate::FORMAT])
+        {
+            return self.replay(state.old.clone(), entry);
         }
-        let outcome = Outcome::of(self.fleet.apply(&entry));
+        let entry = Entry::decode(entry).map_err(stop)?;
+        let before = self.state.converted().map_err(stop)?;
+        let mut fleet = before.clone();
+        let outcome = Outcome::of(fleet.apply(&entry));
         if matches!(outcome, Outcome::Done(_)) {
-            self.journal.record(&entry, &self.fleet);
-            if self.fleet.revision().is_multiple_of(limits::CONSISTENCY_CHECK_REVISIONS) {
-                *self.checkpoint.lock() = Some(self.fleet.clone());
+            self.journal.record(history::derive(before, &entry, &fleet), &State::Current(fleet.clone()));
+            if fleet.revision().is_multiple_of(limits::CONSISTENCY_CHECK_REVISIONS) {
+                *self.checkpoint.lock() = Some(fleet.clone());
             }
         }
-        serde_json::to_vec(&outcome).map_err(|error| Stop(error.to_string()))
+        self.state = State::Current(fleet);
+        serde_json::to_vec(&outcome).map_err(stop)
     }
 
     fn snapshot(&self, out: &mut dyn Write) -> io::Result<()> {
         // A restart does not replay the entries in a snapshot, so their history should be on disk first. Snapshots are
         // built in the background, and this wait is limited.
         self.journal.flush();
-        self.fleet.write(out)
+        self.state.write(out)
     }
 
     fn restore(from: &mut dyn Read) -> Result<Self, Stop> {
-        Fleet::read(from).map(Self::new).map_err(|error| Stop(error.to_string()))
+        State::read(from).map(Self::new).map_err(stop)
     }
 }
 
 pub fn fleet(applied: &Applied) -> &Fleet {
-    &applied.machine.fleet
+    applied.machine.state.fleet()
 }
 
 /// An immutable, cheaply cloned view of Fleet at one log index.
@@ -123,7 +146,12 @@ impl FleetState {
     }
 
     pub fn fleet(&self) -> &Fleet {
-        &self.machine.fleet
+        self.machine.state.fleet()
+    }
+
+    /// Whether the log has an entry of this release.
+    pub(crate) fn is_converted(&self) -> bool {
+        matches!(self.machine.state, State::Current(_))
     }
 
     /// Fleet at the last revision at which replicas compare state digests. It is returned only once, because it can hold

@@ -43,7 +43,7 @@ fn state(commit: &str, bundles: impl IntoIterator<Item = Bundle>) -> FleetState 
     fleet.edit_for_test().names = (0..2_u32).map(|cluster| (cluster, format!("c{cluster}"))).collect();
     fleet.edit_for_test().bundles =
         bundles.into_iter().enumerate().map(|(at, one)| (format!("main/b{at}"), Arc::new(one))).collect();
-    FleetState::of(&Applied { index: 1, machine: Arc::new(FleetMachine::new(fleet)) })
+    FleetState::of(&Applied { index: 1, machine: Arc::new(FleetMachine::new(crate::storage::State::Current(fleet))) })
 }
 
 fn new_commit(commit: &str, before: Option<FleetState>) -> NewCommit {

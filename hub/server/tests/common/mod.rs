@@ -18,9 +18,11 @@ use proto_model::token::JoinToken;
 use proto_model::{Digest, Fence, Health, Report, Sync};
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command as Operator;
-use proto_wire::control::{CreateJoinToken, ExecuteRequest, ExecuteResponse, StatusRequest, StatusResponse};
+use proto_wire::control::{CreateJoinToken, ExecuteRequest, ExecuteResponse};
 use proto_wire::enroll::enroll_client::EnrollClient;
 use proto_wire::enroll::{JoinRequest, JoinResponse};
+use proto_wire::status::status_service_client::StatusServiceClient;
+use proto_wire::status::{FleetStatus, GetFleetStatusRequest};
 use proto_wire::sync::sync_client::SyncClient;
 use proto_wire::sync::{HubMessage, SpokeMessage};
 use proto_wire::to_spoke::FromHub;
@@ -158,16 +160,23 @@ impl World {
         ControlClient::new(self.channel(Some((certificate, key))))
     }
 
-    pub async fn status(&self) -> StatusResponse {
-        self.admin().status(StatusRequest::default()).await.unwrap().into_inner()
+    pub fn reader(&self) -> StatusServiceClient<Channel> {
+        StatusServiceClient::new(self.channel(Some((&self.context.certificate, &self.context.key))))
+    }
+
+    pub async fn status(&self) -> FleetStatus {
+        self.status_until(|_| true).await
     }
 
     /// Watches the status until `wanted` returns true.
-    pub async fn status_until(&self, wanted: impl Fn(&StatusResponse) -> bool) -> StatusResponse {
-        let mut watch = self.admin().watch(StatusRequest::default()).await.unwrap().into_inner();
+    pub async fn status_until(&self, wanted: impl Fn(&FleetStatus) -> bool) -> FleetStatus {
+        let request = GetFleetStatusRequest { follow: true, ..Default::default() };
+        let mut watch = self.reader().get_fleet_status(request).await.unwrap().into_inner();
         let mut last = None;
         let found = tokio::time::timeout(TIMEOUT, async {
-            while let Some(status) = watch.message().await.unwrap() {
+            while let Some(message) = watch.message().await.unwrap() {
+                assert!(message.complete, "the fleet of a test fits into one part");
+                let status = message.part.unwrap();
                 if wanted(&status) {
                     return status;
                 }

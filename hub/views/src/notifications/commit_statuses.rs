@@ -131,8 +131,8 @@ fn sharing_release<'a>(
     source: &'a Source,
     subscription: &Subscription,
 ) -> impl Iterator<Item = &'a String> + use<'a> {
-    let undone = selected(fleet, name, subscription).filter_map(|(name, bundle)| {
-        let mut records = fleet.rollout_records(name, bundle);
+    let undone = selected(fleet, name, subscription).filter_map(|(_, bundle)| {
+        let mut records = fleet.rollout_records(bundle);
         records.retain(|record| !record.state.is_refused());
         let last = records.iter().rfind(|record| !record.is_rollback)?;
         let first = records.iter().position(|record| {

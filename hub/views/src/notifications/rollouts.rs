@@ -124,7 +124,7 @@ impl BundleEvents<'_> {
             }
         };
         let first = reported.number + u64::from(last.is_none());
-        let records = self.scan.fleet.rollout_records(self.name, bundle);
+        let records = self.scan.fleet.rollout_records(bundle);
         // Numbers also start again after a period without waves.
         let restart = records.windows(2).rposition(|pair| matches!(pair, [a, b] if a.number >= b.number));
         let skipped = restart.map_or(0, |at| at + 1).max(records.len().saturating_sub(ROLLOUTS_PER_SCAN_MAX));

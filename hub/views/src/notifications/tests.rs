@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use hub_core::state::Source;
 use hub_core::state::notifications::{QueuedMessage, StatusState};
-use hub_desired::feature::Feature;
 use hub_desired::http_response::Response;
 use hub_desired::source::catalog::spec::{EventType, May, ReceiverSpec, ReceiverType};
 use hub_desired::source::catalog::{API_VERSION, Cache, Catalog, Parsed, parse_within};
@@ -68,9 +67,6 @@ fn invalid_declarations_are_defects_that_quote_no_secret() {
 #[test]
 fn invalid_declarations_keep_their_last_valid_version() {
     let good = parse(&[chat("chat"), document("Notification", "n", "{receiver: chat}")], None, None).catalog;
-    assert!(
-        good.features_above(4).contains(&Feature::Notifications) && Catalog::default().features_above(4).is_empty()
-    );
     assert_eq!(Catalog::decode(&good.encode()).unwrap(), good);
     for broken in [
         vec!["oops: [".to_owned()],
@@ -227,12 +223,4 @@ fn only_transient_failures_are_retried() {
         Message { source: String::new(), commit: String::new(), subject: Subject::Defects, text: String::new() };
     let queued = QueuedMessage { number: 1, at_unix_millis: 5, message };
     assert_eq!([0, 86_400_005, 86_400_006].map(|now| is_expired(&queued, now)), [false, false, true]);
-}
-
-#[test]
-fn new_chat_types_wait_for_their_level() {
-    for protocol in ["teams", "googleChat"] {
-        let receiver = document("Receiver", "r", &format!("{{type: {protocol}, credentials: c}}"));
-        assert_eq!(parse(&[receiver], None, None).catalog.features_above(8), [Feature::ChatReceivers]);
-    }
 }

@@ -70,13 +70,13 @@ impl Position<'_> {
     }
 
     /// Clusters that are assigned content of this commit or a later one, other than the newest.
-    fn assigned_meanwhile(&self, fleet: &Fleet, name: &str, bundle: &Bundle) -> RoaringBitmap {
+    fn assigned_meanwhile(&self, fleet: &Fleet, bundle: &Bundle) -> RoaringBitmap {
         let mut assigned = RoaringBitmap::new();
         let rollout = bundle.rollout.as_deref();
         if rollout.is_some_and(|rollout| !rollout.is_rollback && self.is_included_in(&rollout.commit)) {
             assigned |= assigned_to(bundle, bundle.goal());
         }
-        let records = fleet.rollout_records(name, bundle);
+        let records = fleet.rollout_records(bundle);
         // A revert has no rollout if a rollback has already restored its content.
         if records.iter().all(|record| record.commit != self.head())
             && let Some(own) = bundle.past.revisions().iter().rfind(|revision| revision.commit == self.head())
@@ -180,7 +180,7 @@ impl<'a> Scope<'a> {
     fn progress(&self, position: &Position<'_>, name: &str, bundle: &Bundle) -> Progress {
         let mut progress = Progress::of(bundle, &self.availability);
         if position.is_replaced_in(bundle) {
-            progress.ready |= &progress.settled & position.assigned_meanwhile(self.fleet, name, bundle);
+            progress.ready |= &progress.settled & position.assigned_meanwhile(self.fleet, bundle);
             // A later commit does not count while it is being rolled back.
             if bundle.is_rolling_back() {
                 progress.ready &= assigned_to(bundle, bundle.goal());
@@ -226,9 +226,7 @@ impl<'a> Scope<'a> {
             Some(if is_replaced { cause.labelled("with a newer commit") } else { cause })
         };
         let reverts = match is_replaced && !all.is_empty() {
-            true => {
-                commit_reverts::find(self.fleet, self.replica, position, (name, bundle), &ready, !pending.is_empty())
-            }
+            true => commit_reverts::find(self.fleet, self.replica, position, bundle, &ready, !pending.is_empty()),
             false => commit_reverts::Reverts::default(),
         };
         let reverted =
@@ -244,7 +242,7 @@ impl<'a> Scope<'a> {
         };
         let failure = recorded
             .or_else(current)
-            .or_else(|| self.rollback_in_earlier_stage(position, name, bundle))
+            .or_else(|| self.rollback_in_earlier_stage(position, bundle))
             .or_else(never_deployed)
             .filter(|_| !all.is_empty())
             .map(|cause| cause.labelled(name));
@@ -285,17 +283,17 @@ impl<'a> Scope<'a> {
     }
 
     /// The rollback that kept a commit's change from a later stage. That stage soon drops the commit's candidate.
-    fn rollback_in_earlier_stage(&self, position: &Position<'_>, name: &str, bundle: &Bundle) -> Option<Message> {
+    fn rollback_in_earlier_stage(&self, position: &Position<'_>, bundle: &Bundle) -> Option<Message> {
         bundle.goals.promoted_from()?;
         bundle.past.changes().was_taken_back(position.head())?;
-        let own = self.fleet.rollout_records(name, bundle);
+        let own = self.fleet.rollout_records(bundle);
         let first = own
             .iter()
             .find(|record| position.is_included_in(&record.commit))
             .filter(|first| position.is_before(&first.commit))?;
         self.fleet.delivery().earlier_stages(bundle).find_map(|name| {
             let stage = self.fleet.bundles().get(name)?;
-            let records = self.fleet.rollout_records(name, stage);
+            let records = self.fleet.rollout_records(stage);
             let is_attempt = |record: &RolloutRecord| !record.is_rollback && !record.state.is_refused();
             let at = records.iter().rposition(|record| is_attempt(record) && record.commit == position.head())?;
             let at = deciding_record(stage, &records, at);
@@ -344,7 +342,7 @@ impl<'a> Scope<'a> {
         (name, bundle): (&str, &Bundle),
         is_replaced: bool,
     ) -> Option<Message> {
-        let records = self.fleet.rollout_records(name, bundle);
+        let records = self.fleet.rollout_records(bundle);
         let is_attempt = |record: &RolloutRecord| {
             let never_started = record.state.is_refused();
             !record.is_rollback && !never_started && !position.is_before(&record.commit)

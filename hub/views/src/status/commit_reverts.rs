@@ -55,11 +55,11 @@ pub(super) fn find(
     fleet: &Fleet,
     replica: &dyn StatusSource,
     position: &Position<'_>,
-    (name, bundle): (&str, &Bundle),
+    bundle: &Bundle,
     ready: &RoaringBitmap,
     has_pending: bool,
 ) -> Reverts {
-    let records = fleet.rollout_records(name, bundle);
+    let records = fleet.rollout_records(bundle);
     let mut found = Reverts { lacks_evidence: is_before_history(fleet, position, bundle, &records), ..<_>::default() };
     let mut skipped = later_rollouts(position, &records, ready);
     skipped.extend(

@@ -224,19 +224,22 @@ fn pair(content: &str) -> Pair {
 
 impl Hub {
     fn new() -> Self {
-        Self::at_level(hub_desired::feature::LEVEL)
-    }
-
-    fn at_level(level: u32) -> Self {
-        let mut hub = Self::empty(level);
+        let mut hub = Self::empty();
         hub.commit(1, "one").settle();
         hub
     }
 
     /// Before commit 1.
-    fn empty(level: u32) -> Self {
+    /// Continues from the snapshot of a hub at an earlier fleet level, which has been through the same steps as this one.
+    fn upgrade_from(&mut self, mut snapshot: &[u8]) -> &mut Self {
+        self.fleet = hub_migrate::OldFleet::read(&mut snapshot).unwrap().convert().unwrap();
+        self.queue = ProposalQueue::new();
+        self.offline(&[])
+    }
+
+    fn empty() -> Self {
         let mut hub = Self {
-            fleet: Fleet::at_level("h", level),
+            fleet: Fleet::new("h"),
             queue: ProposalQueue::new(),
             replica: Replica::default(),
             policy: r#"{"waves": [{}]}"#.into(),

@@ -12,7 +12,6 @@ use hub_core::planner::waits::{self, IncomingWait, OutgoingWait};
 use hub_core::state::command::Quarantine;
 use hub_core::state::{Bundle, Cluster, Fleet, Leaving};
 use hub_core::sync::blocker;
-use hub_desired::feature::Feature;
 use hub_desired::goal::{Goal, withheld};
 use proto_model::plural::counted;
 use proto_model::report::{ObjectProblem, ProblemReason};
@@ -534,12 +533,8 @@ fn of_old_spoke(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundl
     let goal = fleet.goal(target.bundle, number).filter(|_| is_connected && !target.bundle.has_goal(number))?;
     let for_policy = Some(target.bundle.required_rules()).filter(|rules| *rules > target.record.supported_rules());
     let required = guard::unsupported_rules(fleet, replica, number, &goal.variant).max(for_policy)?;
-    let next_step = if !fleet.supports(Feature::SpokeRules) {
-        Message::new("finish upgrading the hub replicas, then upgrade drover-spoke in this cluster")
-    } else {
-        Message::new(format!("the spoke supports version {}", target.record.supported_rules()))
-            .detail("upgrade drover-spoke in this cluster")
-    };
+    let next_step = Message::new(format!("the spoke supports version {}", target.record.supported_rules()))
+        .detail("upgrade drover-spoke in this cluster");
     let message = next_step
         .after(&format!("the new release needs apply rules version {required}: "))
         .continued(". Other bundles are not held");

@@ -190,7 +190,6 @@ impl ViewBuilder<'_> {
             apply_failed: &bundle.reports.apply_failed(),
             failing: &bundle.failing(),
             has_waiting_fix: false,
-            may_reopen_wave: false,
             with_untried_values: &RoaringBitmap::new(),
             absent_canaries: &hub_desired::waves::WaveMembers::new(),
             has_later_stage: self.fleet.has_later_stage(self.name, bundle),

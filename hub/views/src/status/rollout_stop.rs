@@ -134,7 +134,7 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     if !rollout.is_rollback && !matches!(rollout.state, State::Failed(_) | State::Aborted(_)) {
         return None;
     }
-    let records = fleet.rollout_records(name, bundle);
+    let records = fleet.rollout_records(bundle);
     let last_attempt = |matches: &dyn Fn(&RolloutRecord) -> bool| {
         let at = records.iter().rposition(|record| !record.is_rollback && matches(record))?;
         recorded_stop(fleet, name, &records, at)

@@ -12,7 +12,6 @@ use hub_core::state::Fleet;
 use hub_core::state::command::{
     Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Quarantine,
 };
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
 use proto_model::old_text;
@@ -193,12 +192,12 @@ fn commit_follows_the_head_while_content_is_unchanged() {
     fixture.publish("c2", Some("v1"));
     assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c2"));
     fixture.publish("c3", Some("v2"));
-    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c2"), "the last commit with this content");
+    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c1"), "the commit that brought this content");
     fixture.move_all();
     assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c3"));
     fixture.publish("c4", Some("v2"));
     fixture.publish("c5", None);
-    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c4"), "the last commit that declared it");
+    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c3"), "the commit that brought this content");
 }
 
 #[test]
@@ -291,8 +290,6 @@ fn too_old_nack_gives_a_spoke_too_old_hold() {
 fn goal_needing_a_newer_spoke_names_the_next_step() {
     let mut fixture = Fixture::new();
     fixture.publish("c2", Some("new feature"));
-    assert!(fixture.hold().contains("finish upgrading the hub replicas"), "{}", fixture.hold());
-    fixture.apply(Command::Level(Feature::SpokeRules.level()));
     let hold = fixture.hold();
     assert!(hold.starts_with("spokeTooOld") && hold.contains("version 2: the spoke supports version 1"), "{hold}");
 }

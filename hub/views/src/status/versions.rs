@@ -193,9 +193,9 @@ impl Matrix<'_> {
                 .get(bundle)
                 .map(|bundle| {
                     // A report is about the assignment, which is the partial version until it is applied.
-                    let applied = self.axes.fleet.applied_clusters(bundle);
+                    let applied = bundle.assignments.applied().current();
                     let idle = &same & &bundle.reports.verdicts().with_idle_images.0;
-                    if is_partial { idle - &*applied } else { idle & &*applied }
+                    if is_partial { idle - applied } else { idle & applied }
                 })
                 .unwrap_or_default();
             VersionCount {

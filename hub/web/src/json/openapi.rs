@@ -39,7 +39,6 @@ impl Schemas {
             "operationId": format!("{service}_{}", method.name()),
             "tags": [service],
             "description": comment(&method.parent_file(), method.path()),
-            "deprecated": method.method_descriptor_proto().options.as_ref().is_some_and(|options| options.deprecated()),
             "responses": {
                 "200": {"description": "One message per line", "content": {media: {"schema": self.message(&method.output())}}},
                 "default": {"description": "A gRPC error", "content": {"application/json": {"schema": reference("Error")}}},
@@ -97,9 +96,6 @@ impl Schemas {
         let choice = oneof.map(|oneof| format!("Only one field of the group `{}` is set.", oneof.name()));
         let description = format!("{} {}", comment(&field.parent_file(), field.path()), choice.unwrap_or_default());
         schema["description"] = description.trim().into();
-        if field.field_descriptor_proto().options.as_ref().is_some_and(|options| options.deprecated()) {
-            schema["deprecated"] = true.into();
-        }
         schema
     }
 

@@ -65,7 +65,7 @@ mod tests {
         let expected =
             json!({"filter": {"bundles": ["a", "b"], "unhealthy": true, "selector": "a=b"}, "pageSize": "5"});
         assert_eq!(parse("drover.status.v1.ListClustersRequest", query), Ok(expected));
-        assert_eq!(parse("drover.control.v1.GetRequest", "clusters"), Ok(json!({"clusters": {}})));
+        assert_eq!(parse("drover.control.v1.ExecuteRequest", "resume_hub"), Ok(json!({"resumeHub": {}})));
     }
 
     #[test]

@@ -13,11 +13,10 @@ use proto_model::resume::{Interrupted, PartialPart};
 use super::enums::{read_refusal, write_refusal};
 use super::query::capability;
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
-use crate::{PROTOCOL, legacy_query, limits, sync as msg};
+use crate::{PROTOCOL, limits, sync as msg};
 
 impl From<&Hello> for msg::Hello {
     fn from(hello: &Hello) -> Self {
-        let Capabilities { kinds, is_legacy } = &hello.queries;
         Self {
             protocol: PROTOCOL,
             fence: Some((&hello.fence).into()),
@@ -28,8 +27,7 @@ impl From<&Hello> for msg::Hello {
             cluster_uid: hello.cluster_uid.clone(),
             rules: Some(hello.rules.into()),
             version: hello.version.clone(),
-            queries: kinds.iter().filter(|_| !is_legacy).map(|kind| capability(*kind).to_owned()).collect(),
-            asks: kinds.contains(&QueryKind::Diff).into(),
+            queries: hello.queries.kinds.iter().map(|kind| capability(*kind).to_owned()).collect(),
             suspends: hello.suspend_version,
             suspended: hello.suspended,
             observing: hello.is_observing,
@@ -39,7 +37,6 @@ impl From<&Hello> for msg::Hello {
             }),
             recounts: hello.recount_version,
             receipts: hello.receipts,
-            object_lists: kinds.contains(&QueryKind::Objects).into(),
             apply_rules: hello.apply_rules,
             ansible: hello.backend == Backend::Ansible,
             has_parts: hello.interrupted.has_parts,
@@ -89,8 +86,7 @@ impl TryFrom<msg::Hello> for Hello {
 
 fn read_capabilities(hello: &msg::Hello) -> Capabilities {
     let is_announced = |kind: &QueryKind| hello.queries.iter().any(|name| name == capability(*kind));
-    let kinds: Box<[_]> = QueryKind::ALL.into_iter().filter(is_announced).collect();
-    if kinds.is_empty() { legacy_query::capabilities(hello) } else { Capabilities { kinds, is_legacy: false } }
+    Capabilities { kinds: QueryKind::ALL.into_iter().filter(is_announced).collect() }
 }
 
 /// Skips keys of another type, which a newer spoke may have.

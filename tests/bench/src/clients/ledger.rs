@@ -59,7 +59,7 @@ impl Ledger {
             cluster_uid: format!("uid-{cluster}"),
             rules: assign::RULES,
             version: env!("CARGO_PKG_VERSION").into(),
-            queries: Capabilities { kinds: Box::default(), is_legacy: false },
+            queries: Capabilities { kinds: Box::default() },
             suspend_version: suspend::VERSION,
             receipts: self.is_like_spoke.then(|| receipt::sum(self.receipts.values().map(|receipt| receipt.id))),
             suspended: false,

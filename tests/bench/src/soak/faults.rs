@@ -5,8 +5,6 @@ use std::fs;
 use std::time::{Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use proto_wire::control::GetSources;
-use proto_wire::control::get_request::What;
 use tests_tools::sys;
 
 use super::testbed::Testbed;
@@ -20,7 +18,7 @@ pub(super) fn kill_leader(testbed: &mut Testbed) -> Result<()> {
     let hub = &testbed.hub;
     let leader = hub.retry("the commit is published", || {
         let leader = hub.leader()?;
-        let sources = progress::get(&hub.context, hub.address(leader), What::Sources(GetSources {}))?.sources;
+        let sources = progress::sources(&hub.context, hub.address(leader))?;
         ensure!(sources.iter().any(|source| source.commit == change.commit), "{sources:?}");
         Ok(leader)
     })?;

@@ -5,8 +5,6 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use proto_wire::control::get_request::What;
-use proto_wire::control::{GetBundles, GetSources};
 use serde_json::{Value as Json, json};
 use tests_tools::browser;
 
@@ -152,10 +150,7 @@ fn restore_backup(fleet: &mut LoadedHub) -> Result<()> {
     // It listens on a new port.
     let address = site.endpoint("address")?.replace("http://", "");
     let context = serde_json::from_slice(&fs::read(summary["context"].as_str().context("no context file")?)?)?;
-    let bundles = fleet
-        .hub
-        .retry("the restored hub answers", || progress::get(&context, &address, What::Bundles(GetBundles {})))?
-        .bundles;
+    let bundles = fleet.hub.retry("the restored hub answers", || progress::bundles(&context, &address))?;
     ensure!(bundles.len() == repository::BUNDLES, "the restored hub has {} bundles", bundles.len());
     record_time("Its restore, until the hub answers", start);
     Ok(())
@@ -167,7 +162,7 @@ fn kill_leader(fleet: &mut LoadedHub, operator: &Operator) -> Result<Duration> {
     let (change, connected) = (fleet.commit("app-09")?, fleet.connected());
     let hub = &mut fleet.hub;
     hub.retry("the commit is published", || {
-        let sources = progress::get(&hub.context, hub.address(hub.leader()?), What::Sources(GetSources {}))?.sources;
+        let sources = progress::sources(&hub.context, hub.address(hub.leader()?))?;
         ensure!(sources.iter().any(|source| source.commit == change.commit), "{sources:?}");
         Ok(())
     })?;

@@ -9,8 +9,8 @@ use hub_core::limits;
 use parking_lot::Mutex;
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command;
-use proto_wire::control::get_request::What;
-use proto_wire::control::{CreateJoinToken, ExecuteRequest, GetAudit};
+use proto_wire::control::{CreateJoinToken, ExecuteRequest};
+use proto_wire::status::GetAuditLogRequest;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
@@ -102,9 +102,12 @@ impl Operator {
 
     /// Fails unless each acknowledged write is in one replica's audit log exactly once.
     pub(super) fn check_recorded(&self, hub: &ReplicaSet, number: usize) -> Result<()> {
-        let audit = progress::get(&hub.context, hub.address(number), What::Audit(GetAudit {}))?.audit;
+        let audit = progress::block_on(async {
+            let mut client = tests_wire::status_client::client(&hub.context, hub.address(number))?;
+            Ok(client.get_audit_log(GetAuditLogRequest {}).await?.into_inner().records)
+        })?;
         for (reason, _) in self.state.acknowledged.lock().iter() {
-            let count = audit.iter().filter(|line| line.why == *reason).count();
+            let count = audit.iter().filter(|line| line.reason == *reason).count();
             ensure!(count == 1, "{reason} was acknowledged, but is in replica {number}'s audit log {count} times");
         }
         Ok(())

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use proto_wire::control::StatusRequest;
+use proto_wire::status::GetFleetStatusRequest;
+use tests_wire::status_client::{client, fleet_status};
 use tokio::runtime::Runtime;
 
 use super::content::{self, Change, LARGE_BUNDLE};
@@ -120,7 +121,7 @@ impl Testbed {
                 progress::check_assigned(&self.hub.context, self.hub.address(self.hub.leader()?), &self.head)?;
             ensure!(bundles.len() == content::BUNDLES + 1, "the hub has {} bundles", bundles.len());
             for bundle in bundles {
-                let targets = if bundle.bundle == LARGE_BUNDLE { self.slow.names.len() } else { self.clusters };
+                let targets = if bundle.name == LARGE_BUNDLE { self.slow.names.len() } else { self.clusters };
                 let done = bundle.applied.min(bundle.healthy) as usize;
                 ensure!(bundle.clusters as usize == targets && done >= targets - stalled, "unfinished: {bundle:?}");
             }
@@ -148,12 +149,12 @@ impl Testbed {
     /// Whether the hub sees every slow spoke as connected. Fails if one has acknowledged the last commit.
     pub(super) fn are_stalled_and_connected(&self) -> Result<bool> {
         let (context, address) = (&self.hub.context, self.hub.address(self.hub.leader()?));
-        let request = StatusRequest { clusters: self.slow.names.clone(), ..StatusRequest::default() };
-        let status = progress::block_on(async { Ok(progress::control(context, address)?.status(request).await?) })?;
-        let clusters = status.into_inner().clusters;
+        let request = GetFleetStatusRequest { clusters: self.slow.names.clone(), ..Default::default() };
+        let clusters =
+            progress::block_on(async { fleet_status(&mut client(context, address)?, request).await })?.clusters;
         ensure!(clusters.len() == self.slow.names.len(), "the hub knows {} slow spokes", clusters.len());
         for cluster in &clusters {
-            ensure!(cluster.acked_generation < cluster.generation, "{} did not stop reading", cluster.cluster);
+            ensure!(cluster.acked_generation < cluster.generation, "{} did not stop reading", cluster.name);
         }
         Ok(clusters.iter().all(|cluster| cluster.connected))
     }

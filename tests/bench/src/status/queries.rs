@@ -1,16 +1,14 @@
-//! Times summaries and pages against one `Control/Status` call for the whole fleet.
+//! Times summaries and pages against one `GetFleetStatus` call for the whole fleet.
 
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use prost::Message;
 use proto_model::limits;
-use proto_wire::control::StatusRequest;
-use proto_wire::control::control_client::ControlClient;
 use proto_wire::status::get_summary_request::GroupBy;
 use proto_wire::status::{
-    Filter, GetSummaryRequest, ListBundleDeploymentsRequest, ListBundlesRequest, ListClustersRequest,
-    ListRolloutsRequest,
+    Filter, GetFleetStatusRequest, GetSummaryRequest, ListBundleDeploymentsRequest, ListBundlesRequest,
+    ListClustersRequest, ListRolloutsRequest,
 };
 use tests_wire::hub::Hub;
 use tests_wire::status_client;
@@ -79,20 +77,19 @@ impl Cost {
                 "  hub's CPU per call, largest message",
                 format!("{:.1} ms, {} bytes", self.cpu_millis_per_call, self.largest_bytes),
             ),
-            ("  of Control/Status: median, slowest, CPU", format!("{time}, {slowest}, {cpu}")),
+            ("  of GetFleetStatus: median, slowest, CPU", format!("{time}, {slowest}, {cpu}")),
         ]);
     }
 }
 
 pub(super) async fn run(hub: &Hub, size: Size, rounds: usize) -> Result<()> {
-    let channel = status_client::channel(&hub.context, hub.address()?)?;
-    let mut control = ControlClient::new(channel).max_decoding_message_size(limits::CONTROL_RESPONSE_BYTES_MAX);
+    let mut client = client(hub)?;
     let status = async |_| {
-        let response = control.status(StatusRequest::default()).await?.into_inner();
-        Ok(Page::new(&response, response.clusters.iter().map(|cluster| cluster.bundles.len()).sum(), ""))
+        let status = status_client::fleet_status(&mut client, GetFleetStatusRequest::default()).await?;
+        Ok(Page::new(&status, status.clusters.iter().map(|cluster| cluster.deployments.len()).sum(), ""))
     };
     let reference = Cost::measure(hub, u32::try_from(rounds.clamp(1, 3))?, size.deployments(), status).await?;
-    reference.show("Control/Status", &reference);
+    reference.show("GetFleetStatus", &reference);
     summaries(hub, size, &reference).await?;
     lists(hub, size, &reference).await
 }

@@ -6,8 +6,6 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use proto_wire::control::GetBundles;
-use proto_wire::control::get_request::What;
 use serde_json::json;
 use tests_tools::fleet::{self, Repo};
 use tests_tools::sys;
@@ -36,7 +34,7 @@ fn new_stores(stores: usize, rounds: usize) -> Result<(Duration, Times)> {
     for round in 1..=rounds {
         added.push(subject.cost_of(&repository::store_files(stores + round))?);
     }
-    let bundles = progress::get(&subject.hub.context, subject.hub.address()?, What::Bundles(GetBundles {}))?.bundles;
+    let bundles = progress::bundles(&subject.hub.context, subject.hub.address()?)?;
     let complete = bundles.iter().filter(|bundle| bundle.clusters as usize == stores + rounds).count();
     ensure!(complete == repository::BUNDLES - repository::STAGES.len(), "goals are missing: {bundles:?}");
     show(&[

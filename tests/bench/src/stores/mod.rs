@@ -13,8 +13,6 @@ use anyhow::{Context as _, Result, ensure};
 use hub_core::per_cluster::STILL_RENDERING;
 use hub_server::identity::Context;
 use hub_server::limits;
-use proto_wire::control::get_request::What;
-use proto_wire::control::{GetBundles, GetSources};
 use tests_tools::fleet::Fleet;
 use tests_tools::tools::{self, Program};
 use tests_wire::hub::Hub;
@@ -65,7 +63,7 @@ pub(crate) fn connect(fleet: &Fleet, stores: Range<usize>, replicas: usize) -> R
 
 /// Fails unless the commit is the head of the root source, without errors.
 pub(crate) fn check_published(context: &Context, address: &str, commit: &str) -> Result<()> {
-    let sources = progress::get(context, address, What::Sources(GetSources {}))?.sources;
+    let sources = progress::sources(context, address)?;
     let source = sources.iter().find(|source| source.commit == commit).context("the commit is not published")?;
     let Some(defect) = source.defects.iter().find(|defect| !defect.note) else { return Ok(()) };
     ensure!(!defect.message.starts_with(STILL_RENDERING), "{commit} is not fully rendered: {defect:?}");
@@ -74,11 +72,11 @@ pub(crate) fn check_published(context: &Context, address: &str, commit: &str) ->
 
 /// Fails unless each bundle is Healthy at its goal in all its stores that are online.
 pub(crate) fn check_healthy(context: &Context, address: &str, stores: usize) -> Result<()> {
-    let bundles = progress::get(context, address, What::Bundles(GetBundles {}))?.bundles;
+    let bundles = progress::bundles(context, address)?;
     ensure!(bundles.len() == repository::BUNDLES, "the hub has {} bundles", bundles.len());
     for bundle in bundles {
-        let done = bundle.current.min(bundle.applied).min(bundle.healthy) as usize;
-        ensure!(done >= repository::online_targets(&bundle.bundle, stores), "unfinished: {bundle:?}");
+        let done = bundle.up_to_date.min(bundle.applied).min(bundle.healthy) as usize;
+        ensure!(done >= repository::online_targets(&bundle.name, stores), "unfinished: {bundle:?}");
     }
     Ok(())
 }

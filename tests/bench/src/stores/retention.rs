@@ -8,8 +8,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use proto_wire::control::GetSources;
-use proto_wire::control::get_request::What;
 use tests_tools::fleet::Repo;
 use tests_wire::procfs;
 
@@ -72,8 +70,7 @@ fn commit_to_each(subject: &StoreHub, teams: &[Repo], version: &str) -> Result<(
     let files = [repository::manifests("team", version)];
     let commits = teams.iter().map(|repo| repository::commit(repo, &files)).collect::<Result<Vec<_>>>()?;
     retry(Duration::from_millis(100), || {
-        let sources =
-            progress::get(&subject.hub.context, subject.hub.address()?, What::Sources(GetSources {}))?.sources;
+        let sources = progress::sources(&subject.hub.context, subject.hub.address()?)?;
         let published = sources.iter().filter(|source| commits.contains(&source.commit)).count();
         ensure!(published == commits.len(), "some commits are not published: {sources:?}");
         Ok(())

@@ -121,8 +121,8 @@ impl Provider {
 /// The management cluster's entries in the audit log.
 fn audit(fleet: &Fleet) -> Result<Vec<String>> {
     let log: Json = serde_json::from_str(&fleet.drover(&["get", "audit", "-o", "json"])?)?;
-    let own = log["audit"].as_array().context("no audit log")?.iter().filter(|entry| entry["who"] == "cluster:mgmt");
-    Ok(own.map(|entry| entry["what"].to_string()).collect())
+    let own = log["audit"].as_array().context("no audit log")?.iter().filter(|entry| entry["actor"] == "cluster:mgmt");
+    Ok(own.map(|entry| entry["action"].to_string()).collect())
 }
 
 /// Waits until the cluster runs its bundle, and returns the UID of the bundle's object.

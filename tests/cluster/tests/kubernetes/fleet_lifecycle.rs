@@ -144,7 +144,7 @@ fn nothing_differs(run: &Run) -> Result<()> {
             let bundle = bundle["bundle"].as_str().context("a bundle without a name")?;
             // `drover diff` exits with 1 if anything differs.
             let diff: Json = serde_json::from_str(&run.fleet.drover(&["diff", name, bundle, "-o", "json"])?)?;
-            ensure!(diff["same"].as_u64() > Some(0), "{name} {bundle}: {diff}");
+            ensure!(diff["in_sync"].as_u64() > Some(0), "{name} {bundle}: {diff}");
         }
     }
     Ok(())

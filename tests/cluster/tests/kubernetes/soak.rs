@@ -23,7 +23,10 @@ fn soak_pauses_while_a_workload_has_no_pod() -> Result<()> {
     let soaked_secs = || -> Result<Option<u64>> {
         let shown: Json = serde_json::from_str(&site.fleet.drover(&["rollout", "describe", "web", "-o", "json"])?)?;
         let wave = &shown["waves"][0];
-        Ok(wave["soaks_secs"].as_u64().filter(|_| wave["state"] == "soaks").map(|left| SOAK_SECS.saturating_sub(left)))
+        Ok(wave["soak_remaining_secs"]
+            .as_u64()
+            .filter(|_| wave["status"] == "soaking")
+            .map(|left| SOAK_SECS.saturating_sub(left)))
     };
     fleet::wait_for("the wave to soak for 8 seconds", || Ok(soaked_secs()? >= Some(8)))?;
 

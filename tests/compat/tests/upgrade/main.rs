@@ -6,6 +6,7 @@ mod restored_hub;
 mod withdrawals;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
@@ -23,6 +24,8 @@ use crate::withdrawals::withdrawn_releases_stay_out_when_their_rendering_changes
 /// The cluster `dark` is offline during the upgrade and reconnects with its old spoke.
 const CLUSTERS: [&str; 3] = ["kube", "memory", "dark"];
 
+const METRICS: [&str; 2] = ["--metrics", "127.0.0.1:0"];
+
 /// Declares a module with every test for one release.
 macro_rules! upgrades {
     ($module:ident, $from:expr) => {
@@ -30,12 +33,12 @@ macro_rules! upgrades {
             $module,
             $from,
             a_fleet_is_upgraded_in_the_middle_of_a_rollout,
-            replicas_of_two_releases_form_a_quorum_with_either_as_leader,
+            a_write_during_the_upgrade_survives_crashes_of_the_new_replicas,
             withdrawn_releases_stay_out_when_their_rendering_changes,
             old_spoke_learns_of_added_replicas,
             old_spoke_binds_late_values,
             old_spoke_finishes_the_revert_of_a_change_that_a_freeze_kept_from_it,
-            old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves
+            old_spoke_works_during_a_ca_overlap_and_moves
         );
     };
     ($module:ident, $from:expr, $($test:ident),+) => {
@@ -75,15 +78,20 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout(from: Baseline) -> Result<()> 
     let (workloads, requests) = (upgrade.workloads()?, upgrade.kube.audit()?.len());
     let (audit, history) = (upgrade.json(&["get", "audit"])?, upgrade.json(&["history", "web"])?);
 
-    upgrade.replicas(from)?;
+    upgrade.replicas()?;
+    if from.has_current_queries {
+        upgrade.query_through_each_replica()?;
+    }
     upgrade.spokes(&["kube", "memory"])?;
     upgrade.wait_until_applied(&["kube", "memory"], "main/chart", &second)?;
 
-    // From here on the old CLI and one old spoke talk to the new hub.
-    upgrade.hub.fleet.use_programs(&upgrade.old);
-    ensure!(upgrade.json(&["history", "web"])? == history, "the history changed; it was {history:#}");
-    upgrade.ensure_audit_contains(&audit)?;
+    // From here on one old spoke talks to the new hub, and so does the old CLI if it can.
+    upgrade.hub.fleet.use_programs(if from.has_current_queries { &upgrade.old } else { &upgrade.new });
+    upgrade.hub.fleet.use_spoke_of(&upgrade.old);
     upgrade.hub.fleet.start_spoke("dark")?;
+    let now = upgrade.json(&["history", "web"])?;
+    ensure!(agree(&now, &history), "the history changed from {history:#} to {now:#}");
+    upgrade.ensure_audit_contains(&audit)?;
     upgrade.wait_for_approval_hold()?;
     upgrade.approve(&second, "after the upgrade")?;
 
@@ -116,73 +124,82 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout(from: Baseline) -> Result<()> 
 }
 
 fn old_spoke_learns_of_added_replicas(from: Baseline) -> Result<()> {
-    let (old, new) = (baseline::programs(from)?, fleet::programs_dir()?);
     let mut hub = Replicas::start(1, &[("drover.yaml", tests_wire::hub::DECLARATIONS)])?;
-    hub.fleet.use_programs(&old);
+    hub.fleet.use_spoke_of(&baseline::programs(from)?);
     hub.fleet.join_all(&["a"])?;
-    hub.fleet.use_programs(&new);
     hub.grow_and_fail_over("a")
 }
 
-/// Replica 1 is upgraded and replica 2 is not. With replica 3 down, each needs the other's vote and log.
-fn replicas_of_two_releases_form_a_quorum_with_either_as_leader(from: Baseline) -> Result<()> {
+/// The old majority accepts a write that the first new replica cannot hear of. The second one brings it along.
+fn a_write_during_the_upgrade_survives_crashes_of_the_new_replicas(from: Baseline) -> Result<()> {
     let (old, new) = (baseline::programs(from)?, fleet::programs_dir()?);
     let fleet = Fleet::with_programs(&old)?;
     fleet.repo.write("drover.yaml", tests_wire::hub::DECLARATIONS)?;
     fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
-    let mut hub = Replicas::start_in(fleet, 3, &[])?;
-    let start = |hub: &mut Replicas, replica| {
-        hub.fleet.use_programs(if replica == 1 { &new } else { &old });
-        let started = hub.start_replica(replica);
-        hub.fleet.use_programs(&old);
-        started
-    };
-    let mut written = Vec::new();
-    let mut write = |hub: &Replicas, reason: String| {
-        hub.leader()?;
-        hub.fleet.drover(&["cluster", "join-token", "--cluster", "unused", "--reason", &reason])?;
-        written.push(reason);
-        anyhow::Ok(())
-    };
-    hub.stop(1)?;
-    start(&mut hub, 1)?;
-    for (leader, follower) in [(1, 2), (2, 1)] {
-        hub.wait_converged()?;
-        // The follower misses a write, so it cannot win the next election.
-        hub.kill(follower);
-        write(&hub, format!("without {follower}"))?;
-        hub.kill(3);
-        hub.kill(leader);
-        start(&mut hub, leader)?;
-        start(&mut hub, follower)?;
-        ensure!(hub.leader()? == leader, "replica {follower} leads without an acknowledged write");
-        write(&hub, format!("{leader} leads {follower}"))?;
-        start(&mut hub, 3)?;
-        hub.wait_converged()?;
-        // A stopping leader hands over to a successor, unless one of the two predates transfers.
-        hub.stop(leader)?;
-        write(&hub, format!("after {leader} has stopped"))?;
-        start(&mut hub, leader)?;
+    let mut hub = Replicas::start_in(fleet, 3, &METRICS)?;
+    hub.fleet.join_all(&["a", "b"])?;
+    hub.kill(1);
+    hub.fleet.use_programs(&new);
+    hub.start_replica(1)?;
+    hub.wait_ready(1)?;
+    hub.fleet.use_programs(&old);
+    write_to_log(&hub, "old majority")?;
+
+    hub.fleet.use_programs(&new);
+    // Each round gets further: before the election, around the first new entry, and after it.
+    for millis in [0, 500, 1_000, 2_000, 4_000] {
+        [1, 2].into_iter().for_each(|replica| hub.kill(replica));
+        [1, 2].into_iter().try_for_each(|replica| hub.start_replica(replica))?;
+        std::thread::sleep(Duration::from_millis(millis));
     }
-    hub.check_consistency(&written, &[], &[])
+    hub.wait_ready(2)?;
+    write_to_log(&hub, "new majority")?;
+    let (code, status) = hub.try_drover("hub status")?;
+    ensure!(code == 1 && status.contains("another release"), "{status}");
+
+    hub.kill(3);
+    hub.start_replica(3)?;
+    hub.wait_ready(3)?;
+    hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
+    hub.fleet.drover(&["wait", "--commit", &hub.fleet.repo.commit("two")?, "--timeout=2m"])?;
+    hub.check_consistency(&["old majority".into(), "new majority".into()], &["a", "b"], &[])
 }
 
-fn old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves(from: Baseline) -> Result<()> {
+fn write_to_log(hub: &Replicas, reason: &str) -> Result<()> {
+    hub.leader()?;
+    hub.fleet.drover(&["cluster", "join-token", "--cluster", "unused", "--reason", reason]).map(drop)
+}
+
+/// Whether two outputs are equal in the keys that both have. Another release's CLI adds and removes some.
+fn agree(one: &Json, other: &Json) -> bool {
+    match (one, other) {
+        (Json::Object(one), Json::Object(other)) => {
+            let mut shared = one.iter().filter_map(|(key, value)| Some((value, other.get(key)?))).peekable();
+            shared.peek().is_some() && shared.all(|(one, other)| agree(one, other))
+        }
+        (Json::Array(one), Json::Array(other)) => {
+            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| agree(one, other))
+        }
+        _ => one == other,
+    }
+}
+
+fn old_spoke_works_during_a_ca_overlap_and_moves(from: Baseline) -> Result<()> {
     let (old, new) = (baseline::programs(from)?, fleet::programs_dir()?);
-    let mut fleet = Fleet::with_programs(&old)?;
+    let mut fleet = Fleet::new()?;
     fleet.repo.write("drover.yaml", tests_wire::hub::DECLARATIONS)?;
     fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
     fleet.repo.commit("one")?;
-    fleet.use_programs(&new);
     fleet.start_hub()?;
-    fleet.use_programs(&old);
+    fleet.use_spoke_of(&old);
     fleet.join_all(&["a"])?;
     let old_context = std::fs::read(fleet.context())?;
-    fleet.use_programs(&new);
     fleet.drover(&["hub", "rotate-ca"])?;
 
-    std::fs::write(fleet.context(), old_context)?;
-    fleet.use_programs(&old);
+    if from.has_current_queries {
+        std::fs::write(fleet.context(), old_context)?;
+        fleet.use_programs(&old);
+    }
     fleet.kill_spoke("a");
     fleet.start_spoke("a")?;
     fleet.join_all(&["b"])?;
@@ -283,7 +300,8 @@ impl Upgrade {
         let fleet = Fleet::with_programs(&old)?;
         fleet.repo.copy(&tests_compat::checkout().join("tests/compat/upgrade-repository"))?;
         fleet.repo.write("web/settings.yaml", &settings("one"))?;
-        let mut hub = Replicas::start_in(fleet, 3, &["--helm", &tools::program(Program::Helm)?.to_string_lossy()])?;
+        let helm = tools::program(Program::Helm)?;
+        let mut hub = Replicas::start_in(fleet, 3, &[["--helm", &helm.to_string_lossy()], METRICS].concat())?;
         hub.fleet.join("kube", Backend::Kube(kube.kubeconfig()))?;
         hub.fleet.join_all(&["memory", "dark"])?;
         let upgrade = Self { hub, kube, old, new };
@@ -325,25 +343,21 @@ impl Upgrade {
         self.hub.fleet.wait(&format!("{bundle} at {commit} in {clusters:?}"), everywhere).map(drop)
     }
 
-    /// Restarts one replica at a time with the new program, and writes to the log and queries a spoke in each mixed state.
-    fn replicas(&mut self, from: Baseline) -> Result<()> {
+    /// Follows the guide: one replica at a time, and the next once it is ready. A majority accepts a write at each step.
+    fn replicas(&mut self) -> Result<()> {
         for replica in 1..=3 {
             self.hub.stop(replica)?;
             self.hub.fleet.use_programs(&self.new);
             self.hub.start_replica(replica)?;
-            // The CLI is upgraded after the hub.
-            self.hub.fleet.use_programs(&self.old);
-            self.hub.leader()?;
-            let reason = format!("replica {replica}");
-            self.hub.fleet.drover(&["cluster", "join-token", "--cluster", "unused", "--reason", &reason])?;
-            self.hub.wait_converged()?;
-            self.query_through_each_replica(from)?;
+            self.hub.wait_ready(replica)?;
+            self.hub.fleet.use_programs(if replica == 1 { &self.old } else { &self.new });
+            write_to_log(&self.hub, &format!("replica {replica}"))?;
         }
-        Ok(())
+        self.hub.wait_converged()
     }
 
-    /// Uses the old CLI, which works with replicas of both releases.
-    fn query_through_each_replica(&mut self, from: Baseline) -> Result<()> {
+    /// Asks an old spoke with the old CLI.
+    fn query_through_each_replica(&mut self) -> Result<()> {
         self.hub.fleet.use_programs(&self.old);
         let path = self.hub.fleet.dir().join("one-replica.json");
         let mut context: Json = serde_json::from_slice(&std::fs::read(self.hub.fleet.context())?)?;
@@ -356,9 +370,7 @@ impl Upgrade {
                 anyhow::Ok(fleet::run(command).is_ok())
             };
             fleet::wait_for("a diff from the old spoke", || succeeds(&["diff"]))?;
-            if from.lists_objects {
-                fleet::wait_for("an object list from the old spoke", || succeeds(&["get", "objects"]))?;
-            }
+            fleet::wait_for("an object list from the old spoke", || succeeds(&["get", "objects"]))?;
         }
         self.hub.fleet.use_programs(&self.new);
         Ok(())
@@ -377,15 +389,9 @@ impl Upgrade {
 
     /// An old replica refuses the backup while it is still fetching content.
     fn back_up(&self) -> Result<()> {
-        let path = self.hub.fleet.dir().join("backup");
-        let path = path.to_string_lossy();
-        // The CLI of an old release has no such flag.
-        let help = self.hub.fleet.drover(&["hub", "backup", "--help"])?;
-        let flag = help.contains("--unencrypted").then_some("--unencrypted");
-        let arguments: Vec<&str> = ["hub", "backup", &path].into_iter().chain(flag).collect();
-        fleet::wait_for("a backup", || match self.hub.fleet.drover(&arguments) {
+        fleet::wait_for("a backup", || match self.hub.back_up("backup") {
             Err(error) if error.to_string().contains("this replica lacks") => Ok(false),
-            result => result.map(|_| true),
+            result => result.map(|()| true),
         })
     }
 
@@ -410,10 +416,12 @@ impl Upgrade {
         let now = self.json(&["get", "audit"])?;
         let (before, now) = (before["audit"].as_array(), now["audit"].as_array());
         let (before, now) = before.zip(now).filter(|(before, _)| !before.is_empty()).context("no audit trail")?;
-        // A newer CLI may add keys.
-        let keeps = |(now, old): (&Json, &Json)| {
-            old.as_object().is_some_and(|old| old.iter().all(|(key, value)| now.get(key) == Some(value)))
+        // The CLI of 0.1.0 has other names for these.
+        let said = |record: &Json| {
+            [("actor", "who"), ("reason", "why")]
+                .map(|(key, old_key)| record.get(key).unwrap_or(&record[old_key]).clone())
         };
+        let keeps = |(now, old): (&Json, &Json)| agree(now, old) && said(now) == said(old);
         ensure!(
             now.windows(before.len()).any(|part| part.iter().zip(before).all(keeps)),
             "the audit trail {before:#?} became {now:#?}"

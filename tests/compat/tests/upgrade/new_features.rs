@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use tests_compat::baseline::{self, Baseline};
-use tests_tools::fleet::{self, Backend, Fleet};
+use tests_tools::fleet::{self, Backend};
 use tests_tools::{Cluster, Options, Program, tools};
 use tests_wire::hub::{Hub, config_map};
 
@@ -37,14 +37,6 @@ fn bundle(name: &str, more: &str) -> String {
     declare("Bundle", name, &format!("path: {name}, namespace: shop, targets: [{{selector: {{}}}}]{more}"))
 }
 
-/// Runs `action` with the programs of an earlier release.
-fn with_old<T>(fleet: &mut Fleet, from: Baseline, action: impl FnOnce(&mut Fleet) -> Result<T>) -> Result<T> {
-    fleet.use_programs(&baseline::programs(from)?);
-    let result = action(fleet);
-    fleet.use_programs(&fleet::programs_dir()?);
-    result
-}
-
 fn finish_rollouts(hub: &Hub) -> Result<()> {
     hub.fleet.drover(&["wait", "--commit", &hub.head()?, "--timeout=2m"]).map(drop)
 }
@@ -68,7 +60,8 @@ pub(crate) fn old_spoke_binds_late_values(from: Baseline) -> Result<()> {
     ];
     let kube = Cluster::start(Options::full("kube"))?;
     let mut hub = Hub::start_with_args(&files, &["--helm", &tools::program(Program::Helm)?.to_string_lossy()])?;
-    with_old(&mut hub.fleet, from, |fleet| fleet.join("kube", Backend::Kube(kube.kubeconfig())))?;
+    hub.fleet.use_spoke_of(&baseline::programs(from)?);
+    hub.fleet.join("kube", Backend::Kube(kube.kubeconfig()))?;
     for zone in ["eu", "us"] {
         hub.commit("drover.yaml", &declarations(zone))?;
         finish_rollouts(&hub)?;
@@ -94,7 +87,8 @@ pub(crate) fn old_spoke_finishes_the_revert_of_a_change_that_a_freeze_kept_from_
     let kube = Cluster::start(Options::bare("kube"))?;
     let value = |name: &str| live(&kube, &format!("configmap/{name}"), ".data.key");
     let mut hub = Hub::start_with(&[("drover.yaml", &declare("Cluster", "kube", ""))])?;
-    with_old(&mut hub.fleet, from, |fleet| fleet.join("kube", Backend::Kube(kube.kubeconfig())))?;
+    hub.fleet.use_spoke_of(&baseline::programs(from)?);
+    hub.fleet.join("kube", Backend::Kube(kube.kubeconfig()))?;
     release(&hub, "one", "")?;
     finish_rollouts(&hub)?;
 
@@ -105,7 +99,7 @@ pub(crate) fn old_spoke_finishes_the_revert_of_a_change_that_a_freeze_kept_from_
         fleet::bundle(status, "kube", "main/web").is_some_and(|web| web["commit"] == *second)
     })?;
     release(&hub, "two", &sale)?;
-    with_old(&mut hub.fleet, from, |fleet| fleet.start_spoke("kube"))?;
+    hub.fleet.start_spoke("kube")?;
     fleet::wait_for("the excepted bundle to change", || Ok(value("prices")? == "two"))?;
     assert_eq!(value("web")?, "one");
 

@@ -30,36 +30,23 @@ fn upgrade_repairs_it() -> Result<()> {
     drill.deploy()
 }
 
-/// A restored log starts after a snapshot, so that is what a new replica gets first.
+/// A restored log starts after a snapshot, so a new replica gets the old state first, and converts it by itself.
 #[test]
 #[ignore = "needs builds of earlier releases"]
-fn snapshots_and_directories_pass_between_releases_in_both_directions() -> Result<()> {
-    let (old, new) = (baseline::programs(baseline::LEVEL_11)?, fleet::programs_dir()?);
-    let mut drill = Drill::start(Fleet::with_programs(&old)?)?;
+fn new_replicas_start_from_a_snapshot_of_444127f0() -> Result<()> {
+    let mut drill = Drill::start(Fleet::with_programs(&baseline::programs(baseline::LEVEL_12)?)?)?;
     drill.back_up("first")?;
     drill.lose_everything_and_restore("first")?;
     drill.deploy()?;
 
-    drill.hub.fleet.use_programs(&new);
+    drill.hub.kill(1);
+    drill.hub.fleet.use_programs(&fleet::programs_dir()?);
+    drill.hub.start_replica(1)?;
+    drill.hub.leader()?;
     drill.hub.join(2)?;
     drill.hub.join(3)?;
     drill.wait_for_three_voters()?;
-
-    drill.hub.fleet.use_programs(&old);
-    drill.hub.stop(1)?;
-    drill.hub.leader()?;
-    drill.hub.start_replica(1)?;
-    ensure!(drill.hub.leader()? != 1, "the old replica leads again");
-    drill.hub.join(4)?;
-    drill.hub.wait_for("four replicas", |all| all.len() == 4)?;
     drill.hub.wait_converged()?;
-    drill.deploy()?;
-
-    // Until the level is raised, the old release must open the files that the new one created.
-    for replica in [2, 3] {
-        drill.hub.stop(replica)?;
-        drill.hub.start_replica(replica)?;
-        drill.hub.wait_converged()?;
-    }
+    drill.hub.kill(1);
     drill.deploy()
 }

@@ -125,7 +125,7 @@ fn promoted_pod_crashes_in_the_soak(bundle: &Bundle<'_>) -> Result<()> {
     ensure!(bundle.status(LATER)?["variant"] == variant, "{LATER} got the release");
     std::thread::sleep(std::time::Duration::from_secs(45));
     let rollouts = bundle.rollouts()?;
-    let is_rolled_back = rollouts.iter().any(|rollout| rollout["back"] == true && rollout["state"] == "done");
+    let is_rolled_back = rollouts.iter().any(|rollout| rollout["is_rollback"] == true && rollout["state"] == "done");
     let primary = read(bundle, "deployment/web-primary")?;
     let has_release = primary["spec"]["template"]["spec"]["containers"][0]["env"][0]["value"] == NEXT;
     ensure!(!(is_rolled_back && has_release), "it is shown as rolled back, but the primary has the release");

@@ -92,18 +92,11 @@ impl Node {
     }
 }
 
-/// An empty fleet at the current level, to which a real hub raises itself when it starts.
-fn new_fleet(hub_id: &str) -> Fleet {
-    let mut fleet = Fleet::new(hub_id);
-    fleet.edit_for_test().level = hub_core::state::LEVEL;
-    fleet
-}
-
 impl Hub {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             log: Vec::new(),
-            committed: new_fleet(&format!("{seed:032x}")),
+            committed: Fleet::new(format!("{seed:032x}")),
             snapshot: None,
             restored_state: None,
             backup: None,
@@ -164,7 +157,7 @@ impl Hub {
         let (held, mut fleet) = match (self.snapshot.as_ref().filter(|_| from_snapshot), &self.restored_state) {
             (Some((held, bytes)), _) => (*held, decode(bytes)?),
             (None, Some(bytes)) => (0, decode(bytes)?),
-            (None, None) => (0, new_fleet(self.committed.hub_id())),
+            (None, None) => (0, Fleet::new(self.committed.hub_id())),
         };
         for bytes in self.log.iter().take(entries).skip(held) {
             let entry = Entry::decode(bytes).map_err(|error| error.to_string())?;

@@ -148,13 +148,13 @@ impl World {
                 return self.record_violation("one_content", violation);
             }
             Err(Denied::Quarantined(reason)) => {
-                let command = admission::quarantine(&node.fleet, known, cluster, reason);
+                let command = admission::quarantine(known, cluster, reason);
                 self.log(|| format!("hub {replica}: would quarantine {cluster}: {reason:?}"));
                 self.submit_command(stream, command, false);
                 return self.refuse(stream, cluster, Refusal::Retry);
             }
         };
-        let attach = admitted.attach(&node.fleet, cluster, &hello);
+        let attach = admitted.attach(cluster, &hello);
         let served = HubStream {
             cluster: cluster.to_owned(),
             session: admitted.session,

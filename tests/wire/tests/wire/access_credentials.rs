@@ -20,7 +20,7 @@ use tests_wire::replicas::Replicas;
 use tonic::{Code, Status};
 
 const DAY_SECS: u64 = 24 * 3600;
-const WATCHES: [&str; 2] = ["drover.status.v1.StatusService/Watch", "drover.control.v1.Control/Watch"];
+const WATCH: &str = "drover.status.v1.StatusService/Watch";
 
 async fn access<R: prost::Message + Default>(
     caller: &Caller,
@@ -82,12 +82,12 @@ async fn revocation_ends_everything_of_a_name_on_all_replicas_and_survives_resta
     let mut streams = Vec::new();
     for address in &addresses {
         for caller in anns(address)? {
-            for rpc in WATCHES {
-                streams.push(caller.open(rpc, Vec::new()).await?);
-            }
+            let follow = proto_wire::status::GetFleetStatusRequest { follow: true, ..Default::default() };
+            streams.push(caller.open(WATCH, Vec::new()).await?);
+            streams.push(caller.open("drover.status.v1.StatusService/GetFleetStatus", follow.encode_to_vec()).await?);
         }
     }
-    let mut unaffected = Caller::operator(&bob, &addresses[2])?.open(WATCHES[1], Vec::new()).await?;
+    let mut unaffected = Caller::operator(&bob, &addresses[2])?.open(WATCH, Vec::new()).await?;
     let leader = std::fs::read_to_string(hub.dir(hub.leader()?).join("port"))?;
     let backup = BackupRequest { request_id: "backup".into(), ..BackupRequest::default() }.encode_to_vec();
     let downloader = Caller::operator(&old, &format!("127.0.0.1:{leader}"))?;
@@ -165,7 +165,7 @@ async fn api_tokens_work_without_a_certificate_until_they_are_revoked_or_expire(
 
     let brief = admin.expect("token create brief --ttl 1s", 0, "")?.0;
     let caller = Caller::anonymous(&hub.context, hub.address()?)?.with_token(&brief);
-    let error = match caller.open(WATCHES[0], Vec::new()).await {
+    let error = match caller.open(WATCH, Vec::new()).await {
         Ok(stream) => final_error(stream).await?,
         Err(status) => status,
     };

@@ -4,8 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use hub_server::identity::Context;
 use prost::Message as _;
 use proto_wire::access::{GetCallerRequest, GetCallerResponse, Role};
-use proto_wire::control::get_request::What;
-use proto_wire::{control, status as wire};
+use proto_wire::status as wire;
 use serde_json::Value as Json;
 use tests_tools::fleet::{AT_ONCE, Repo, bundle};
 use tests_wire::access::{Caller, Cli, binding, create_operator, final_error};
@@ -129,8 +128,18 @@ impl Fixture {
         let mut calls =
             vec![("GetSummary", wire::GetSummaryRequest { group_by: by_label, ..Default::default() }.encode_to_vec())];
         calls.extend(
-            ["ListClusters", "ListBundles", "ListBundleDeployments", "ListRollouts", "Watch"]
-                .map(|rpc| (rpc, Vec::new())),
+            [
+                "ListClusters",
+                "ListBundles",
+                "ListBundleDeployments",
+                "ListRollouts",
+                "Watch",
+                "GetFleetStatus",
+                "ListSources",
+                "ListBundleDetails",
+                "ListRolloutDetails",
+            ]
+            .map(|rpc| (rpc, Vec::new())),
         );
         calls.extend(commits.iter().map(|commit| {
             (
@@ -143,7 +152,7 @@ impl Fixture {
                 &caller.first(&format!("drover.status.v1.StatusService/{rpc}"), request).await?,
             );
         }
-        Ok(text + &deprecated_reads(&caller, bundle).await?)
+        Ok(text)
     }
 
     async fn check_hidden(&self, commits: &[&str]) -> Result<()> {
@@ -160,33 +169,6 @@ impl Fixture {
         }
         Ok(())
     }
-}
-
-/// The text of all that `Control` returns without being given a hidden name.
-async fn deprecated_reads(caller: &Caller, bundle: &str) -> Result<String> {
-    let explain = control::ExplainRequest { cluster: "paris".into(), ..Default::default() };
-    let lists = [
-        What::Clusters(control::GetClusters {}),
-        What::Bundles(control::GetBundles {}),
-        What::Sources(control::GetSources {}),
-        What::Rollouts(control::GetRollouts::default()),
-        What::Rollouts(control::GetRollouts { bundles: vec![bundle.into()] }),
-    ];
-    let lists =
-        lists.map(|what| ("Get", control::GetRequest { what: Some(what), min_applied_index: 0 }.encode_to_vec()));
-    let mut text = String::new();
-    for (rpc, request) in
-        lists.into_iter().chain([("Status", Vec::new()), ("Watch", Vec::new()), ("Explain", explain.encode_to_vec())])
-    {
-        let response = caller.first(&format!("drover.control.v1.Control/{rpc}"), request).await?;
-        let response = String::from_utf8_lossy(&response);
-        ensure!(
-            response.contains(bundle.split('/').next().unwrap_or(bundle)),
-            "{rpc} omits the caller's own source: {response}"
-        );
-        text += &response;
-    }
-    Ok(text)
 }
 
 /// Ann names hidden resources in the detailed reads of both services, and pages through her bundles.
@@ -215,23 +197,20 @@ async fn check_details(fixture: &Fixture) -> Result<()> {
         ensure!(first.complete && first.part.as_ref().is_some_and(|part| part.clusters.is_empty()), "{first:?}");
     }
 
-    let mut old =
-        control::control_client::ControlClient::new(Caller::operator(&fixture.ann, fixture.hub.address()?)?.channel);
+    let mut client = status_client::client(&fixture.ann, fixture.hub.address()?)?;
     let (cluster, bundle) = (|| "tokyo".to_owned(), || "main/vault".to_owned());
-    let status = old
-        .status(control::StatusRequest { clusters: vec![cluster()], bundles: vec![bundle()], min_applied_index: 0 })
-        .await?
-        .into_inner();
-    assert_eq!(
-        (status.clusters, status.unknown_clusters, status.unknown_bundles),
-        (vec![], vec![cluster()], vec![bundle()])
-    );
-    let what = Some(What::Rollouts(control::GetRollouts { bundles: vec![bundle(), "main/agent".into()] }));
-    let rollouts = old.get(control::GetRequest { what, min_applied_index: 0 }).await?.into_inner().rollouts;
-    ensure!(matches!(&rollouts[..], [agent] if agent.clusters == 1), "{rollouts:?}");
-    let explained = old.explain(control::ExplainRequest { cluster: cluster(), ..Default::default() }).await;
+    let hidden = wire::GetFleetStatusRequest {
+        clusters: vec![cluster()],
+        bundles: vec![bundle()],
+        allow_missing: true,
+        ..Default::default()
+    };
+    assert_eq!(status_client::fleet_status(&mut client, hidden).await?.clusters, []);
+    let rollout = client.get_rollout(wire::GetRolloutRequest { bundle: bundle() }).await;
+    ensure!(rollout.is_err_and(|error| error.code() == Code::NotFound));
+    let explained = client.get_cluster(wire::GetClusterRequest { cluster: cluster(), ..Default::default() }).await;
     ensure!(explained.is_err_and(|error| error.code() == Code::NotFound));
-    let compared = old.diff(control::DiffRequest { cluster: cluster(), bundle: bundle() }).await;
+    let compared = client.get_live_diff(wire::GetLiveDiffRequest { cluster: cluster(), bundle: bundle() }).await;
     ensure!(compared.is_err_and(|error| error.code() == Code::NotFound));
     Ok(())
 }
@@ -350,9 +329,7 @@ async fn check_changes_of_scope(fixture: &Fixture) -> Result<()> {
     for (scope, code) in [(west, Code::Unavailable), (&mistyped, Code::PermissionDenied)] {
         let follow = wire::GetFleetStatusRequest { follow: true, ..Default::default() }.encode_to_vec();
         let mut streams = vec![caller.open("drover.status.v1.StatusService/GetFleetStatus", follow).await?];
-        for rpc in ["drover.status.v1.StatusService/Watch", "drover.control.v1.Control/Watch"] {
-            streams.push(caller.open(rpc, Vec::new()).await?);
-        }
+        streams.push(caller.open("drover.status.v1.StatusService/Watch", Vec::new()).await?);
         hub.commit("roles.drover.yaml", &bindings(scope))?;
         for stream in streams {
             let error = final_error(stream).await?;

@@ -42,7 +42,6 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.access.v1.AccessService", "MoveToCurrentCa", AnyCredential),
     ("drover.access.v1.AccessService", "GetCaRotation", FleetViewer),
     ("drover.access.v1.AccessService", "RotateCa", FleetAdmin),
-    ("drover.control.v1.Control", "Status Watch Explain Get Diff", Viewer),
     ("drover.control.v1.Control", "PreviewSuspension RefreshSource", Operator),
     // `Execute` without a command is invalid for every role; each command is listed below.
     ("drover.control.v1.Control", "Execute", AnyCredential),
@@ -59,19 +58,20 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.sync.v1.Sync", "Connect", Cluster),
     ("drover.sync.v1.LogUploadService", "UploadLog", Cluster),
     ("drover.status.v1.StatusService", "StreamLogs ListPlanClusters DryRunObject", Operator),
-    ("drover.peer.v1.Peer", "RelayLogs", Replica),
+    ("drover.peer.v1.PeerV2", "RelayLogs", Replica),
     ("drover.enroll.v1.Enroll", "Join Renew", Secret),
     ("drover.enroll.v1.ProvisionService", "RequestJoinToken", Cluster),
     ("drover.peer.v1.Admission", "Join", Secret),
     ("drover.peer.v1.Bootstrap", "Invite", Needs::OtherPort),
-    ("drover.peer.v1.Peer", "Log Lacks Put Fetch Ready Index Command Report Change Remember History Refresh", Replica),
-    ("drover.peer.v1.Peer", "Hook Query Ask Objects Images", Replica),
+    (
+        "drover.peer.v1.PeerV2",
+        "Log Lacks Put Fetch Ready Index Command Report Change Remember History Refresh",
+        Replica,
+    ),
+    ("drover.peer.v1.PeerV2", "Hook Query Images", Replica),
     ("grpc.health.v1.Health", "Check Watch", Nothing),
     ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo", AnyCredential),
 ];
-
-const RESOURCES: [(&str, Needs); 2] =
-    [("clusters bundles sources replicas rollouts", Viewer), ("tokens audit", FleetViewer)];
 
 /// Every command, aimed at a cluster and at the bundle and source with the same name.
 fn commands(target: &str) -> Vec<(&'static str, Command, Needs)> {
@@ -234,16 +234,6 @@ async fn every_call_is_allowed_only_for_its_roles() -> Result<()> {
     for (rpc, needs) in listed {
         for caller in &callers {
             check(caller, &rpc, Vec::new(), needs).await?;
-        }
-    }
-
-    for (number, name) in choices(&descriptors, "GetRequest") {
-        let found = RESOURCES.iter().find(|(names, _)| names.split(' ').any(|one| one == name));
-        let needs = found.with_context(|| format!("list {name} in RESOURCES"))?.1;
-        let mut request = Vec::new();
-        prost::encoding::bytes::encode(number.cast_unsigned(), &Vec::new(), &mut request);
-        for caller in &callers {
-            check(caller, "drover.control.v1.Control/Get", request.clone(), needs).await?;
         }
     }
 

@@ -7,7 +7,8 @@ use hub_server::identity::{Authority, Context, Name, Role};
 use hub_server::limits;
 use proto_model::delta::{Refusal, ToHub, ToSpoke};
 use proto_wire::control::execute_request::Command;
-use proto_wire::control::{ExecuteRequest, RevokeCluster, StatusRequest};
+use proto_wire::control::{ExecuteRequest, RevokeCluster};
+use proto_wire::status::GetSummaryRequest;
 use rcgen::KeyPair;
 use serde_json::Value as Json;
 use tests_tools::fleet::{Backend, program};
@@ -20,9 +21,9 @@ fn revoke(cluster: &str) -> Command {
     Command::RevokeCluster(RevokeCluster { cluster: cluster.into() })
 }
 
-/// The control API's error code for these credentials, if any.
+/// The status API's error code for these credentials, if any.
 async fn status(hub: &Hub, credentials: Option<&Credentials>) -> Option<Code> {
-    let response = hub.control(credentials).unwrap().status(StatusRequest::default()).await;
+    let response = hub.status_client(credentials).unwrap().get_summary(GetSummaryRequest::default()).await;
     response.err().map(|status| status.code())
 }
 
@@ -105,7 +106,7 @@ async fn viewer_can_read_but_not_execute() -> Result<()> {
         ExecuteRequest { request_id: "eve-1".into(), command: Some(revoke("a")), ..ExecuteRequest::default() };
     let refused = hub.control(Some(&viewer))?.execute(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
-    hub.status_until(|status| status.clusters.iter().any(|item| item.cluster == "a")).await?;
+    hub.status_until(|status| status.clusters.iter().any(|item| item.name == "a")).await?;
     // The CLI has a dedicated exit code for this.
     let mut command = std::process::Command::new(program("drover")?);
     command.args(["cluster", "revoke", "a"]).env("DROVER_CONTEXT", &file);

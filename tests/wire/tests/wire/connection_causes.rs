@@ -72,12 +72,12 @@ async fn hub_shows_why_a_spoke_left_until_it_returns() -> Result<()> {
     // The hub ends the stream at a second Hello, which shows that it has read the error.
     stream.send(&ToHub::Hello(spoke.hello.clone())).await;
     stream.wait_error().await?;
-    let hold = hub.cluster("a").await?.hold;
+    let hold = hub.hold("a").await?;
     ensure!(hold == "the spoke is not connected; it last reported: Unauthorized", "{hold}");
 
     let mut stream = spoke.connect(&hub).await?;
     hub.commit("web/web.yaml", &tests_wire::hub::config_map("web", "returned"))?;
     spoke.sync_until(&mut stream, |spoke| spoke.has_body_containing("returned")).await?;
     drop(stream);
-    poll_until("a plain outage", async || Ok(hub.cluster("a").await?.hold == "the spoke is not connected")).await
+    poll_until("a plain outage", async || Ok(hub.hold("a").await? == "the spoke is not connected")).await
 }

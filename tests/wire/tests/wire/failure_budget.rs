@@ -58,7 +58,7 @@ fn rollout_stops_over_failure_budget_and_variable_fix_replaces_it() -> Result<()
     ensure!(failed["commit"] == second.as_str() && failed["waves"][0]["failed"] == 2, "{failed:#}");
     let rollouts = history(&hub)?;
     let current = &rollouts["rollouts"][0];
-    ensure!(current["moved"] == 2 && current["ended"].is_null(), "{rollouts:#}");
+    ensure!(current["updated"] == 2 && current["ended"].is_null(), "{rollouts:#}");
     let names_deployment = |item: &Json| {
         item["message"].as_str().is_some_and(|names_deployment| names_deployment.contains("Deployment.apps web/server"))
     };
@@ -72,6 +72,6 @@ fn rollout_stops_over_failure_budget_and_variable_fix_replaces_it() -> Result<()
     let done = wait(&hub, "web", "done", 4)?;
     ensure!(done["commit"] == third.as_str(), "{done:#}");
     let rollouts = history(&hub)?;
-    ensure!(rollouts["rollouts"][0]["moved"] == 4 && rollouts["rollouts"][1]["state"] == "failed", "{rollouts:#}");
+    ensure!(rollouts["rollouts"][0]["updated"] == 4 && rollouts["rollouts"][1]["state"] == "failed", "{rollouts:#}");
     Ok(())
 }

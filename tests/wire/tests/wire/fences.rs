@@ -28,13 +28,13 @@ async fn forged_fence_quarantines_only_that_cluster() -> Result<()> {
     let valid_hello = forger.hello.clone();
     forger.hello.fence.generation += 1_000;
     assert_eq!(forger.connect(&hub).await?.refusal().await?, Refusal::ForeignFence);
-    let hold = hub.cluster("a").await?.hold;
+    let hold = hub.hold("a").await?;
     assert!(hold.contains("cluster replace"), "{hold}");
     // Its earlier valid fence is now refused too, and other clusters are unaffected.
     forger.hello = valid_hello;
     assert_eq!(forger.connect(&hub).await?.refusal().await?, Refusal::ForeignFence);
     check_receives_commit(&hub, &mut other, &mut other_stream, "after-the-forgery").await?;
-    assert!(hub.cluster("b").await?.hold.is_empty());
+    assert!(hub.hold("b").await?.is_empty());
     Ok(())
 }
 
@@ -50,7 +50,7 @@ async fn valid_fence_ahead_of_the_hub_is_refused_and_stops_planning() -> Result<
     spoke.hello.fence_mac = hub.identity.mac.fence("a", &spoke.hello.fence);
     let error = spoke.connect(&hub).await?.wait_error().await?;
     assert!(error.message().contains("drover-hub recover"), "{error}");
-    let hold = hub.cluster("a").await?.hold;
+    let hold = hub.hold("a").await?;
     assert!(!hold.contains("cluster replace"), "the cluster must not be quarantined: {hold}");
     let head = hub.commit("web/web.yaml", &config_map("web", "never"))?;
     hub.status_until(|status| status.sources[0].commit == head).await?;
@@ -92,7 +92,7 @@ async fn stale_session_token_is_a_duplicate_identity() -> Result<()> {
     // The previous token stays valid until the hub has received a message in the new session.
     let generation = spoke.hello.fence.generation;
     hub.status_until(|status| {
-        status.clusters.iter().any(|item| item.cluster == "a" && item.acked_generation == generation)
+        status.clusters.iter().any(|item| item.name == "a" && item.acked_generation == generation)
     })
     .await?;
     let current = std::mem::replace(&mut spoke.hello.session_token, old);
@@ -101,7 +101,7 @@ async fn stale_session_token_is_a_duplicate_identity() -> Result<()> {
     assert_eq!(second.refusal().await?, Refusal::DuplicateIdentity);
     spoke.hello.session_token = current;
     assert_eq!(spoke.connect(&hub).await?.refusal().await?, Refusal::DuplicateIdentity);
-    let hold = hub.cluster("a").await?.hold;
+    let hold = hub.hold("a").await?;
     assert!(hold.contains("duplicate identity"), "{hold}");
     Ok(())
 }

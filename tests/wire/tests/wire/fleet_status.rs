@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
-use proto_wire::control::StatusRequest;
+use proto_wire::status::GetFleetStatusRequest;
 use serde_json::{Value as Json, json};
 use tests_tools::fleet::{self, Fleet, programs_dir};
 use tests_tools::process;
@@ -109,7 +109,7 @@ fn filters_groups_and_folds_errors() -> Result<()> {
     assert!(clusters[1]["reason"].as_str().unwrap().starts_with("main/storefront: "), "{clusters}");
     assert_eq!(column(&document(fleet, "get clusters -l region!=eu")?["clusters"], "cluster"), json!(["store-austin"]));
     assert_eq!(
-        column(&document(fleet, "cluster list --unhealthy")?["clusters"], "health"),
+        column(&document(fleet, "get clusters --unhealthy")?["clusters"], "health"),
         json!(["Degraded", "Degraded"])
     );
     let invalid = drover(fleet, "status -l region=eu,")?;
@@ -151,10 +151,10 @@ async fn suggests_completes_and_reports_unknown_names() -> Result<()> {
     );
 
     let (clusters, bundles) = (vec!["store-paris".into(), "nowhere".into()], vec!["platform".into(), "nothing".into()]);
-    let request = StatusRequest { clusters, bundles, min_applied_index: 0 };
-    let status = hub.control(Some(&hub.admin()))?.status(request).await?.into_inner();
-    assert_eq!([status.unknown_clusters, status.unknown_bundles], [["nowhere"], ["nothing"]]);
-    assert_eq!(status.clusters[0].bundles.iter().map(|one| &one.bundle).collect::<Vec<_>>(), ["main/platform"]);
+    let request = GetFleetStatusRequest { clusters, bundles, allow_missing: true, ..Default::default() };
+    let status = tests_wire::status_client::fleet_status(&mut hub.status_client(Some(&hub.admin()))?, request).await?;
+    assert_eq!(Vec::from_iter(status.clusters.iter().map(|cluster| &cluster.name)), ["store-paris"]);
+    assert_eq!(Vec::from_iter(status.clusters[0].deployments.iter().map(|one| &one.bundle)), ["main/platform"]);
     Ok(())
 }
 

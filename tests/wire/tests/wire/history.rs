@@ -163,7 +163,7 @@ fn replica_that_joins_later_fetches_the_history() -> Result<()> {
     run(recover)?;
     hub.start_replica(1)?;
     hub.join(2)?;
-    hub.wait_for("both replicas answer", |all| all.len() == 2 && all.iter().all(|one| one["answers"] == true))?;
+    hub.wait_for("both replicas answer", |all| all.len() == 2 && all.iter().all(|one| one["reachable"] == true))?;
     hub.wait_converged()?;
     let expected = events(&hub.fleet, &[])?;
     assert_eq!(expected.iter().filter(|event| event["commit"] == *second).count(), 1);

@@ -80,13 +80,13 @@ fn cluster_that_disconnects_mid_update_keeps_its_slot() -> Result<()> {
     operate(&hub, &["rollout", "approve"])?;
     wait_for_hold(&hub, "slot")?;
     hub.fleet.kill_spoke("a");
-    wait_for("the cluster to count as silent", || Ok(rollout(&hub, "web")?["waves"][0]["silent"] == 1))?;
+    wait_for("the cluster to count as silent", || Ok(rollout(&hub, "web")?["waves"][0]["offline"] == 1))?;
     ensure!(wait_for_hold(&hub, "slot")?["slots"] == 1);
     hub.fleet.start_spoke("a")?;
     hub.fleet.wait_settled(&second)?;
     let history: Json = serde_json::from_str(&hub.fleet.drover(&["history", "web", "-o", "json"])?)?;
     let approved = &history["rollouts"][0]["waves"][0]["approved"];
-    ensure!(approved["who"] == "admin" && approved["why"] == "a test", "{history:#}");
+    ensure!(approved["actor"] == "admin" && approved["reason"] == "a test", "{history:#}");
     Ok(())
 }
 

@@ -111,7 +111,7 @@ async fn spoke_does_not_send_its_token_to_the_wrong_hub() -> Result<()> {
     token.addresses = address;
     let _spoke = start(token.encode())?;
     poll_until("the spoke joins", async || Ok(folder.join("enrolment.json").exists())).await?;
-    hub.status_until(|status| status.clusters.iter().any(|item| item.cluster == "a" && item.connected)).await?;
+    hub.status_until(|status| status.clusters.iter().any(|item| item.name == "a" && item.connected)).await?;
     Ok(())
 }
 

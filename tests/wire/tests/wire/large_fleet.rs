@@ -114,11 +114,11 @@ fn waves(rollout: &Json) -> &[Json] {
 /// Checks that no wave starts before the previous one is done. Uses wave states rather than healthy counts, because
 /// some clusters are disconnected just after a replica is killed.
 fn check_wave_order(rollout: &Json) -> Result<()> {
-    let assigned = |wave: &Json| wave["well"].as_u64().unwrap_or(0) + wave["under_way"].as_u64().unwrap_or(0);
+    let assigned = |wave: &Json| wave["healthy"].as_u64().unwrap_or(0) + wave["updating"].as_u64().unwrap_or(0);
     let mut are_done = true;
     for wave in waves(rollout) {
         ensure!(are_done || assigned(wave) == 0, "a wave started before the previous one was done: {rollout:#}");
-        are_done &= wave["state"] == "done";
+        are_done &= wave["status"] == "done";
     }
     Ok(())
 }
@@ -128,7 +128,7 @@ fn total() -> usize {
 }
 
 fn is_done(rollout: &Json, healthy: usize) -> bool {
-    rollout["state"] == "done" && rollout["well"] == healthy
+    rollout["state"] == "done" && rollout["healthy"] == healthy
 }
 
 #[test]
@@ -164,14 +164,14 @@ impl LargeFleet {
         for (at, (name, ..)) in WAVES.iter().enumerate() {
             // Each soak outlasts a replica restart, so every wave is observed while it runs.
             let is_running = |item: &Json| {
-                waves(item).get(at).is_some_and(|wave| !wave["began"].is_null() && wave["state"] != "done")
+                waves(item).get(at).is_some_and(|wave| !wave["began"].is_null() && wave["status"] != "done")
             };
             self.wait(&second, &format!("{name} to start"), is_running)?;
             let leader = self.hub.leader()?;
             self.hub.kill(leader);
             self.hub.start_replica(leader)?;
             self.hub.wait_for("all replicas respond again", |replicas| {
-                replicas.iter().all(|item| item["answers"] == true)
+                replicas.iter().all(|item| item["reachable"] == true)
             })?;
         }
         let done = self.wait(&second, "the release to reach all clusters", |item| is_done(item, total()))?;
@@ -223,7 +223,7 @@ impl LargeFleet {
             waves(&stopped).iter().map(|wave| (wave["title"].as_str().unwrap_or_default(), wave)).collect();
         ensure!(stopped["impaired"] == false && stopped["failed_wave"] == "canary", "{stopped:#}");
         ensure!(["half", "rest"].iter().all(|name| by_title[name]["began"].is_null()), "{stopped:#}");
-        ensure!(by_title["canary"]["troubles"][0]["message"] == "the spoke is not connected", "{stopped:#}");
+        ensure!(by_title["canary"]["issues"][0]["message"] == "the spoke is not connected", "{stopped:#}");
         Ok(())
     }
 }

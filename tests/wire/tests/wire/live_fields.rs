@@ -151,7 +151,7 @@ async fn check_limits(hub: &Hub, spoke: &mut Spoke) -> Result<()> {
 
 async fn expect_on_each(hub: &Replicas, expected: &str) -> Result<()> {
     let context = read_context(&hub.fleet.context())?;
-    for replica in hub.members()?.iter().filter(|replica| replica["answers"] == true) {
+    for replica in hub.members()?.iter().filter(|replica| replica["reachable"] == true) {
         let mut api = client(&context, replica["address"].as_str().unwrap_or_default())?;
         // An election can end a watch.
         tests_wire::poll_until(expected, async || {

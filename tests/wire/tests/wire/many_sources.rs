@@ -10,8 +10,7 @@ use tests_wire::hub::{Hub, config_map};
 const CLUSTER: &str = "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: a}\n";
 const APP: &str = "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {name: app}\n\
     spec: {path: app, namespace: team, targets: [{selector: {}}]}\n";
-/// With the team's, they also exceed the limit of 0.4.0.
-const SILENT: usize = hub_core::limits::SOURCES_BEFORE_UPGRADE_MAX;
+const SILENT: usize = 100;
 
 #[test]
 #[ignore = "slow end-to-end test"]

@@ -172,11 +172,8 @@ async fn old_spoke_is_not_asked_and_a_new_one_is_paged() -> Result<()> {
     ensure!(error.code() == Code::FailedPrecondition && error.message().contains("upgrade it"), "{error}");
     expect_failure(&hub.fleet, &["a", "web", "--tree"], 8, "too old to support object tree")?;
 
-    for is_legacy in [true, false] {
-        spoke.hello.queries = Capabilities { is_legacy, ..Capabilities::all() };
-        check_paging(&hub, &mut spoke).await?;
-    }
-    Ok(())
+    spoke.hello.queries = Capabilities::all();
+    check_paging(&hub, &mut spoke).await
 }
 
 async fn check_paging(hub: &Hub, spoke: &mut Spoke) -> Result<()> {

@@ -13,9 +13,8 @@ fn responses_match_the_document() -> Result<()> {
     let paths = document["paths"].as_object().context("no paths")?;
     ensure!(paths.keys().all(|path| !path.contains(".peer.") && !path.contains(".sync.")));
     ensure!(paths["/api/drover.control.v1.Control/Execute"].get("get").is_none());
-    ensure!(paths["/api/drover.control.v1.Control/Status"]["get"]["deprecated"] == true);
     let list = &paths["/api/drover.status.v1.StatusService/ListClusters"]["get"];
-    ensure!(list["deprecated"] == false && list["description"] != "", "{list}");
+    ensure!(list["description"] != "", "{list}");
     ensure!(list["parameters"].as_array().context("no parameters")?.iter().any(|one| one["name"] == "filter.selector"));
 
     let mut answered = 0;

@@ -72,7 +72,7 @@ pub(super) fn wait(hub: &Hub, bundle: &str, state: &str, healthy: u64) -> Result
     let waited = wait_for(&format!("{bundle} to be {state}"), || {
         // No rollout exists until the hub has read the first commit.
         last = rollout(hub, bundle).unwrap_or_default();
-        Ok(last["state"] == state && last["well"] == healthy)
+        Ok(last["state"] == state && last["healthy"] == healthy)
     });
     waited.with_context(|| format!("{last:#}"))?;
     Ok(last)
@@ -94,13 +94,13 @@ fn policy_controls_handling_of_failed_and_offline_clusters() -> Result<()> {
 
     // A cluster counts as offline after a minute, which is as long as one wait.
     let fails = wait(&hub, "fails", "failed", 2).or_else(|_| wait(&hub, "fails", "failed", 2))?;
-    ensure!(fails["failed_wave"] == "first" && fails["waves"][0]["troubles"][0]["cluster"] == "c", "{fails:#}");
+    ensure!(fails["failed_wave"] == "first" && fails["waves"][0]["issues"][0]["cluster"] == "c", "{fails:#}");
     let waits = wait(&hub, "waits", "running", 2)?;
-    let awaited = &waits["waves"][0]["troubles"][0];
+    let awaited = &waits["waves"][0]["issues"][0];
     ensure!(awaited["cluster"] == "c" && awaited["awaited"] == true, "{waits:#}");
-    ensure!(waits["waves"][1]["state"] == "later", "{waits:#}");
+    ensure!(waits["waves"][1]["status"] == "pending", "{waits:#}");
     let continues = wait(&hub, "continues", "done", 2)?;
-    ensure!(continues["continues"] == true && continues["waves"][0]["failed"] == 1, "{continues:#}");
+    ensure!(continues["continues_on_failure"] == true && continues["waves"][0]["failed"] == 1, "{continues:#}");
 
     hub.fleet.start_spoke("c")?;
     wait(&hub, "waits", "done", 4)?;

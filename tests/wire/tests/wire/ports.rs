@@ -12,8 +12,8 @@ use bytes::Bytes;
 use hub_server::limits;
 use prost::Message as _;
 use proto_wire::access::GetCallerRequest;
-use proto_wire::control::StatusRequest;
 use proto_wire::enroll::JoinRequest;
+use proto_wire::status::GetSummaryRequest;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -134,8 +134,13 @@ impl Programs {
     fn check_serves(&self, port: Port) -> Result<()> {
         let (request, expected) = match port {
             Grpc | GrpcInTls => {
-                let status =
-                    async { Ok(self.hub.control(Some(&self.hub.admin()))?.status(StatusRequest::default()).await?) };
+                let status = async {
+                    Ok(self
+                        .hub
+                        .status_client(Some(&self.hub.admin()))?
+                        .get_summary(GetSummaryRequest::default())
+                        .await?)
+                };
                 let served: Result<_> =
                     tokio::runtime::Runtime::new()?.block_on(async { timeout(STEP_TIMEOUT, status).await? });
                 return served.map(drop);
@@ -254,7 +259,7 @@ async fn send_bad_messages(programs: &Programs) -> Result<()> {
         (&anonymous, "grpc.health.v1.Health/Check", limit, Code::OutOfRange),
         (&anonymous, "drover.access.v1.AccessService/CreateSession", limit, Code::ResourceExhausted),
         (&forged, "drover.access.v1.AccessService/GetCaller", limit, Code::ResourceExhausted),
-        (&anonymous, "drover.peer.v1.Peer/Log", limit, Code::Unauthenticated),
+        (&anonymous, "drover.peer.v1.PeerV2/Log", limit, Code::Unauthenticated),
         (&anonymous, "drover.sync.v1.Sync/Connect", limit, Code::Unauthenticated),
         (&anonymous, "drover.control.v1.Control/Execute", limit, Code::Unauthenticated),
         (&forged, "drover.status.v1.StatusService/GetSummary", limit, Code::Unauthenticated),

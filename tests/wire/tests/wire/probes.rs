@@ -60,7 +60,8 @@ fn replica_is_ready_only_with_a_quorum_and_after_catching_up() -> Result<()> {
     let commit = hub.fleet.repo.commit("second")?;
     hub.fleet.wait("the commit to be published", |status| status["sources"][0]["commit"] == *commit)?;
     let members = hub.members()?;
-    let applied = members.iter().filter_map(|replica| replica["entry"].as_u64()).max().context("no applied index")?;
+    let applied =
+        members.iter().filter_map(|replica| replica["applied_index"].as_u64()).max().context("no applied index")?;
     hub.kill(2);
     hub.kill(3);
     hub.start_replica(1)?;

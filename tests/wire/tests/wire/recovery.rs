@@ -95,7 +95,7 @@ fn sent_nothing(cluster: &Json) -> bool {
 }
 
 fn all_have_reported(status: &Json) -> bool {
-    status["recovery"]["uncounted"] == 0
+    status["recovery"]["unreported_clusters"] == 0
 }
 
 /// Twenty clusters are ahead of the backup: `web` changed, `old` was removed and `extra` was added. Git also has a
@@ -201,7 +201,7 @@ fn backup_requires_admin_and_is_audited() -> Result<()> {
     fleet.drover(&["hub", "backup", "--unencrypted", &file.display().to_string(), "--reason", "friday"])?;
     let audit: Json = serde_json::from_str(&fleet.drover(&["get", "audit", "-o", "json"])?)?;
     let lines = audit["audit"].as_array().context("no audit")?;
-    ensure!(lines.iter().any(|item| item["why"] == "friday" && item["who"] == "admin"), "{audit:#}");
+    ensure!(lines.iter().any(|item| item["reason"] == "friday" && item["actor"] == "admin"), "{audit:#}");
     // A truncated backup is rejected.
     let whole = std::fs::read(&file)?;
     std::fs::write(&file, &whole[..whole.len() / 2])?;

@@ -4,11 +4,9 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::state::LEVEL;
-use hub_core::state::command::{Command as Change, Entry};
 use hub_server::identity::{Authority, Name};
-use proto_wire::peer::peer_client::PeerClient;
-use proto_wire::peer::{CommandRequest, IndexRequest};
+use proto_wire::peer::IndexRequest;
+use proto_wire::peer::peer_v2_client::PeerV2Client;
 use tests_tools::fleet::{self, Backend, program};
 use tests_tools::process;
 use tests_wire::hub::{DECLARATIONS, Hub, config_map, issue};
@@ -69,7 +67,7 @@ async fn rejects_replica_of_another_hub() -> Result<()> {
     let (other, _) = Authority::create(&hub.context.hub_id, SystemTime::now())?;
     let foreign = issue(&other, &Name::Replica(7), SystemTime::now())?;
     let code = async |credentials| {
-        let mut peer = PeerClient::new(hub.channel(Some(credentials)).unwrap());
+        let mut peer = PeerV2Client::new(hub.channel(Some(credentials)).unwrap());
         peer.index(IndexRequest {}).await.err().map(|status| status.code())
     };
     let error_code = code(&foreign).await;
@@ -78,26 +76,5 @@ async fn rejects_replica_of_another_hub() -> Result<()> {
         "expected a TLS failure: {error_code:?}"
     );
     ensure!(code(&hub.admin()).await == Some(Code::Unauthenticated), "an operator must not be accepted as a replica");
-    Ok(())
-}
-
-/// Simulates newer voters raising the state level while a replica of this version is still a member.
-#[tokio::test]
-#[ignore = "slow end-to-end test"]
-async fn outdated_replica_exits_and_logs_the_cause() -> Result<()> {
-    let mut hub = Hub::start()?;
-    hub.fleet.join("a", Backend::Memory)?;
-    let head = hub.head()?;
-    hub.fleet.wait_settled(&head)?;
-    let newer = issue(&hub.identity.authority(), &Name::Replica(7), SystemTime::now())?;
-    let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![Change::Level(LEVEL + 1)] };
-    let mut peer = PeerClient::new(hub.channel(Some(&newer))?);
-    // The replica exits before it can respond.
-    let _ = peer.command(CommandRequest { entry: entry.encode().into() }).await;
-    fleet::wait_for("the replica exits", || Ok(!hub.fleet.is_hub_running()?))?;
-    let log = hub.fleet.hub_log();
-    ensure!(log.contains("upgrade drover-hub"), "the cause is not logged: {log}");
-    // It must not restart either, because that would skip the entry.
-    ensure!(hub.fleet.start_hub().is_err(), "the replica started despite an entry that it cannot apply");
     Ok(())
 }

@@ -38,7 +38,7 @@ fn survives_the_loss_of_any_replica() -> Result<()> {
         let head = commit(&hub, &format!("round {round}"))?;
         hub.fleet.wait_settled(&head)?;
         hub.start_replica(killed)?;
-        hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
+        hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["reachable"] == true))?;
     }
     hub.check_consistency(&written, &["a", "b"], &[])
 }
@@ -123,7 +123,7 @@ fn follower_accepts_webhooks() -> Result<()> {
     hub.kill(1);
     hub.leader()?;
     hub.start_replica(1)?;
-    hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
+    hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["reachable"] == true))?;
     let to = hub.fleet.hooks()?.trim_start_matches("http://").parse()?;
     // A new leader knows the secret only once it has started the source's poller. A ping triggers no fetch.
     let headers = webhook::signed_headers(SECRET, "ping", "{}");

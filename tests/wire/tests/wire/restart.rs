@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Backend, Fleet, wait_for};
+use tests_tools::fleet::{Backend, wait_for};
 use tests_tools::sys::send_signal;
 use tests_wire::hub::{Hub, config_map};
 use tests_wire::spoke::Spoke;
@@ -119,17 +119,5 @@ async fn stopping_hub_redirects_its_spokes() -> Result<()> {
     send_signal(hub.pid()?, libc::SIGTERM)?;
     // This hub has no other replica to suggest. A spoke with several addresses would try the next one.
     assert_eq!(stream.wait_redirect().await?, Vec::<String>::new());
-    Ok(())
-}
-
-#[test]
-#[ignore = "slow end-to-end test"]
-fn a_new_hub_raises_its_level_before_it_serves() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    fleet.start_hub()?;
-    fleet.drover(&["token", "create", "ci"])?;
-    let log = fleet.hub_log();
-    let (before, _) = log.split_once("serving address=").context("the hub did not log its address")?;
-    ensure!(before.contains("raised the fleet level"), "{log}");
     Ok(())
 }

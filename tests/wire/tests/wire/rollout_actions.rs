@@ -58,8 +58,11 @@ fn wait_for_approval_hold(hub: &Hub, commit: &str) -> Result<()> {
     wait_for("the second wave to wait for approval", || {
         let item = rollout(hub, "web").unwrap_or_default();
         // Wait for all clusters to connect: an approved wave skips disconnected clusters and updates them later.
-        let all_connected = item["waves"].as_array().is_some_and(|waves| waves.iter().all(|wave| wave["silent"] == 0));
-        Ok(all_connected && item["commit"] == commit && item["well"] == 1 && item["waves"][1]["state"] == "approval")
+        let all_connected = item["waves"].as_array().is_some_and(|waves| waves.iter().all(|wave| wave["offline"] == 0));
+        Ok(all_connected
+            && item["commit"] == commit
+            && item["healthy"] == 1
+            && item["waves"][1]["status"] == "awaiting_approval")
     })
 }
 
@@ -78,17 +81,17 @@ fn rollout_watch_exit_code_reflects_the_outcome() -> Result<()> {
     let (hub, _) = start()?;
     let watch = |name: &str| Watcher::start(&hub.fleet, name, &["rollout", "watch", "web"]);
     let mut first = watch("first")?;
-    first.wait_for_output("a wave that needs approval", |item| item["waves"][1]["state"] == "approval")?;
+    first.wait_for_output("a wave that needs approval", |item| item["waves"][1]["status"] == "awaiting_approval")?;
     operate(&hub, &["rollout", "approve"])?;
     first.wait_for_output("a soak that runs", |item| {
-        item["waves"][1]["soaks_secs"].as_u64().is_some_and(|secs| (1..598).contains(&secs))
+        item["waves"][1]["soak_remaining_secs"].as_u64().is_some_and(|secs| (1..598).contains(&secs))
     })?;
     operate(&hub, &["rollout", "pause"])?;
     first.wait_for_output("the pause", |item| item["state"] == "paused")?;
     operate(&hub, &["rollout", "resume"])?;
     operate(&hub, &["rollout", "expedite"])?;
     ensure!(first.exit_code()? == Some(0));
-    first.wait_for_output("the end", |item| item["state"] == "done" && item["well"] == 3)?;
+    first.wait_for_output("the end", |item| item["state"] == "done" && item["healthy"] == 3)?;
 
     wait_for_approval_hold(&hub, &commit(&hub, "two")?)?;
     let mut second = watch("second")?;
@@ -110,7 +113,7 @@ fn rollout_watch_exit_code_reflects_the_outcome() -> Result<()> {
     let warnings = String::from_utf8(tests_tools::process::output(in_advance)?.stderr)?;
     ensure!(warnings.contains("warning: the rollout of main/web has failed"), "{warnings}");
     third.wait_for_output("the failed cluster", |item| {
-        item["state"] == "failed" && item["waves"][0]["troubles"][0]["cluster"] == "a"
+        item["state"] == "failed" && item["waves"][0]["issues"][0]["cluster"] == "a"
     })
 }
 
@@ -120,7 +123,7 @@ fn operator_actions_control_a_rollout_from_canary_to_rollback() -> Result<()> {
     let (hub, first) = start()?;
     let status = hub.fleet.status()?;
     let hold = &bundle(&status, "c", "main/web").context("c has no bundle")?["hold"];
-    ensure!(hold["kind"] == "wave" && hold["wave"] == "rest, us" && hold["behind"] == "rest, eu", "{hold}");
+    ensure!(hold["kind"] == "wave" && hold["wave"] == "rest, us" && hold["blocking_wave"] == "rest, eu", "{hold}");
     ensure!(hold["blocking_wave"] == "rest, eu", "{hold}");
     operate(&hub, &["rollout", "approve"])?;
     operate(&hub, &["rollout", "expedite"])?;
@@ -130,17 +133,17 @@ fn operator_actions_control_a_rollout_from_canary_to_rollback() -> Result<()> {
     let second = commit(&hub, "two")?;
     wait_for_approval_hold(&hub, &second)?;
     operate(&hub, &["rollout", "pause"])?;
-    ensure!(wait(&hub, "web", "paused", 1)?["waves"][1]["state"] == "stopped");
+    ensure!(wait(&hub, "web", "paused", 1)?["waves"][1]["status"] == "paused");
     super::status_details::check_paused_rollout(&hub, &first, &second)?;
     operate(&hub, &["rollout", "resume"])?;
     ensure!(operate(&hub, &["rollout", "approve", "--commit", "0000000"]).is_err(), "approved the wrong commit");
     operate(&hub, &["rollout", "approve", "--commit", &second])?;
     let soaks = wait(&hub, "web", "running", 2)?;
-    ensure!(soaks["waves"][1]["title"] == "rest, eu" && soaks["waves"][2]["state"] == "later", "{soaks:#}");
+    ensure!(soaks["waves"][1]["title"] == "rest, eu" && soaks["waves"][2]["status"] == "pending", "{soaks:#}");
 
     // A newer commit is queued until an operator supersedes the rollout.
     let third = commit(&hub, "three")?;
-    wait_for("the third commit to be queued", || Ok(rollout(&hub, "web")?["next"] == true))?;
+    wait_for("the third commit to be queued", || Ok(rollout(&hub, "web")?["has_queued"] == true))?;
     let result: Json = serde_json::from_str(&operate(&hub, &["rollout", "supersede", "-o", "json"])?)?;
     ensure!(result["code"] == "RolloutSuperseded", "{result}");
     wait_for_approval_hold(&hub, &third)?;
@@ -162,7 +165,7 @@ fn operator_actions_control_a_rollout_from_canary_to_rollback() -> Result<()> {
     // Rollback pins the previous completed release. That is the first, because the second was superseded.
     operate(&hub, &["rollback"])?;
     let back = wait(&hub, "web", "done", 3)?;
-    ensure!(back["commit"] == first.as_str() && back["back"] == true, "{back:#}");
+    ensure!(back["commit"] == first.as_str() && back["is_rollback"] == true, "{back:#}");
     refuses_approval(&hub, &[], "--unpin")?;
     refuses_approval(&hub, &["--commit", &third], "--unpin")?;
     let fourth = commit(&hub, "four")?;

@@ -73,7 +73,7 @@ fn waves_stay_in_order_across_leader_failures() -> Result<()> {
         let leader = hub.leader()?;
         hub.kill(leader);
         hub.start_replica(leader)?;
-        hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
+        hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["reachable"] == true))?;
     }
     hub.fleet.wait_settled(&second)?;
     // The rollout ends in a later entry, once the new leader has seen that the last wave's spokes are connected.
@@ -93,7 +93,7 @@ fn describe(hub: &Replicas) -> Option<Json> {
 
 /// The remaining soak time of the first wave.
 fn remaining_soak(hub: &Replicas) -> Option<Duration> {
-    describe(hub)?["waves"][0]["soaks_secs"].as_u64().filter(|secs| *secs > 0).map(Duration::from_secs)
+    describe(hub)?["waves"][0]["soak_remaining_secs"].as_u64().filter(|secs| *secs > 0).map(Duration::from_secs)
 }
 
 /// Starts three replicas and a first wave whose soak outlasts the test.
@@ -104,7 +104,8 @@ fn start_soaking() -> Result<Replicas> {
         hub.fleet.join(cluster, Backend::Memory)?;
     }
     // The wave also soaks with one cluster, and stops doing so when the other joins.
-    let is_soaking = |rollout: &Json| rollout["well"] == 2 && rollout["waves"][0]["soaks_secs"].as_u64() > Some(0);
+    let is_soaking =
+        |rollout: &Json| rollout["healthy"] == 2 && rollout["waves"][0]["soak_remaining_secs"].as_u64() > Some(0);
     wait_for_value("both clusters of the first wave to soak", || Ok(describe(&hub).unwrap_or_default()), is_soaking)?;
     Ok(hub)
 }

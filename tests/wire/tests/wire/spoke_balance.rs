@@ -35,7 +35,7 @@ fn spokes_return_to_a_restarted_replica() -> Result<()> {
     wait_for_spokes(|| hub.fleet.drover(&STATUS), 24, 0)?;
     hub.kill(3);
     hub.wait_for("the others have all spokes", |replicas| {
-        let running: Vec<&Json> = replicas.iter().filter(|one| one["answers"] == true).collect();
+        let running: Vec<&Json> = replicas.iter().filter(|one| one["reachable"] == true).collect();
         running.len() == 2 && running.iter().filter_map(|one| one["clusters"].as_u64()).sum::<u64>() == 24
     })?;
     hub.start_replica(3)?;

@@ -110,7 +110,7 @@ fn diff_compares_a_bundle_with_live_objects() -> Result<()> {
     let cluster = known["clusters"][0]["cluster"].as_str().context("no cluster")?.to_owned();
     let diff = workspace.drover(&["diff", &cluster, "web", "-o", "json"])?;
     ensure!(diff["objects"].as_array().is_some_and(Vec::is_empty), "{diff}");
-    ensure!(diff["same"] == 1 && diff["unseen"] == 0 && diff["bundle"] == "main/web", "{diff}");
+    ensure!(diff["in_sync"] == 1 && diff["unchecked"] == 0 && diff["bundle"] == "main/web", "{diff}");
     Ok(())
 }
 

@@ -64,7 +64,7 @@ fn failed_release_is_rolled_back_and_not_retried() -> Result<()> {
     hub.fleet.repo.write("web/server.yaml", SERVER)?;
     hub.fleet.repo.commit("two")?;
     let aborted = wait(&hub, "web", "aborted", 0)?;
-    ensure!(aborted["said"]["why"].as_str().is_some_and(|why| why.contains("failed")), "{aborted:#}");
+    ensure!(aborted["stopped_by"]["reason"].as_str().is_some_and(|why| why.contains("failed")), "{aborted:#}");
     let all_back = |status: &Json| {
         let clusters = status["clusters"].as_array().cloned().unwrap_or_default();
         let is_back = |cluster_status: &Json| {
@@ -78,7 +78,7 @@ fn failed_release_is_rolled_back_and_not_retried() -> Result<()> {
     // The history records the rollback, the failed cluster and its spoke's error message.
     let history: Json = serde_json::from_str(&hub.fleet.drover(&["history", "web", "-o", "json"])?)?;
     let (back, failed) = (&history["rollouts"][1], &history["rollouts"][2]);
-    ensure!(back["back"] == true && back["state"] == "done" && back["commit"] == first.as_str(), "{history:#}");
+    ensure!(back["is_rollback"] == true && back["state"] == "done" && back["commit"] == first.as_str(), "{history:#}");
     ensure!(failed["failed"][0]["cluster"] == "b", "{history:#}");
     let why = failed["failed"][0]["message"].as_str().context("no message")?;
     ensure!(why.contains("web/server") && why.contains("replicas"), "{why}");
@@ -108,14 +108,16 @@ fn take_selects_a_canary_and_window_opens_on_schedule() -> Result<()> {
 
     let few = wait(&hub, "few", "running", 1)?;
     ensure!(few["waves"][0]["clusters"] == 1 && few["waves"][1]["clusters"] == 2, "{few:#}");
-    wait_for("the second wave to wait for approval", || Ok(rollout(&hub, "few")?["waves"][1]["state"] == "approval"))?;
+    wait_for("the second wave to wait for approval", || {
+        Ok(rollout(&hub, "few")?["waves"][1]["status"] == "awaiting_approval")
+    })?;
     let night = rollout(&hub, "night")?;
-    ensure!(night["well"] == 0 && night["waves"][0]["shut"] == 3, "{night:#}");
+    ensure!(night["healthy"] == 0 && night["waves"][0]["awaiting_window"] == 3, "{night:#}");
     let explained = hub.fleet.drover(&["explain", "a", "night"])?;
     ensure!(explained.contains("window"), "{explained}");
     wait(&hub, "night", "done", 3)?;
     ensure!(unix_minutes()? >= opens);
-    ensure!(rollout(&hub, "few")?["well"] == 1, "the second wave started without approval");
+    ensure!(rollout(&hub, "few")?["healthy"] == 1, "the second wave started without approval");
     Ok(())
 }
 
@@ -157,10 +159,10 @@ fn cluster_joining_mid_rollout_gets_the_release_of_its_wave() -> Result<()> {
     // A wave needs no approval while none of its clusters has joined.
     wait_for("the first release to reach all clusters", || {
         let now = rollout(&hub, "web").unwrap_or_default();
-        if now["waves"][1]["state"] == "approval" {
+        if now["waves"][1]["status"] == "awaiting_approval" {
             hub.fleet.drover(&approve)?;
         }
-        Ok(now["state"] == "done" && now["well"] == 2)
+        Ok(now["state"] == "done" && now["healthy"] == 2)
     })?;
 
     hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
@@ -168,7 +170,7 @@ fn cluster_joining_mid_rollout_gets_the_release_of_its_wave() -> Result<()> {
     let mut before_join = Json::Null;
     wait_for("the second wave to wait for approval", || {
         before_join = rollout(&hub, "web")?;
-        Ok(before_join["well"] == 1 && before_join["waves"][1]["state"] == "approval")
+        Ok(before_join["healthy"] == 1 && before_join["waves"][1]["status"] == "awaiting_approval")
     })?;
     clusters.extend([("c", "first"), ("d", "rest")]);
     hub.fleet.repo.write("drover.yaml", &approval_declarations(&clusters))?;
@@ -189,7 +191,7 @@ fn cluster_joining_mid_rollout_gets_the_release_of_its_wave() -> Result<()> {
     hub.fleet.wait("both new clusters to get the release of their wave", both_have)?;
     let after_join = rollout(&hub, "web")?;
     ensure!(
-        after_join["number"] == before_join["number"] && after_join["waves"][1]["state"] == "approval",
+        after_join["number"] == before_join["number"] && after_join["waves"][1]["status"] == "awaiting_approval",
         "{after_join:#}"
     );
 

@@ -100,11 +100,11 @@ fn json_api_serves_calls_errors_and_streams() -> Result<()> {
     for (token, method, body, expected) in [
         ("wrong", "status.v1.StatusService/GetSummary", json!({}), (401, "UNAUTHENTICATED")),
         (viewer, "control.v1.Control/Execute", suspend.clone(), (403, "PERMISSION_DENIED")),
-        (viewer, "control.v1.Control/Explain", json!({"cluster": "unknown"}), (404, "NOT_FOUND")),
-        (viewer, "control.v1.Control/Explain", json!({"klaster": "a"}), (400, "INVALID_ARGUMENT")),
-        (viewer, "control.v1.Control/Explain", json!([]), (400, "INVALID_ARGUMENT")),
+        (viewer, "status.v1.StatusService/GetCluster", json!({"cluster": "unknown"}), (404, "NOT_FOUND")),
+        (viewer, "status.v1.StatusService/GetCluster", json!({"klaster": "a"}), (400, "INVALID_ARGUMENT")),
+        (viewer, "status.v1.StatusService/GetCluster", json!([]), (400, "INVALID_ARGUMENT")),
         (admin, "enroll.v1.Enroll/Join", json!({}), (404, "NOT_FOUND")),
-        (admin, "peer.v1.Peer/Raft", json!({}), (404, "NOT_FOUND")),
+        (admin, "peer.v1.PeerV2/Log", json!({}), (404, "NOT_FOUND")),
     ] {
         let (status, body) = web.call(token, method, &body)?;
         ensure!(status == expected.0 && body["error"]["code"] == expected.1, "{method}: {status} {body}");
@@ -122,7 +122,7 @@ fn json_api_serves_calls_errors_and_streams() -> Result<()> {
 
     let mut client = web.admin.clone();
     let api = |path: &str| format!("{}/api/drover.{path}", web.url);
-    let with_cookie = client.get(&api("control.v1.Control/Status"))?;
+    let with_cookie = client.get(&api("status.v1.StatusService/GetSummary"))?;
     ensure!(with_cookie.status == 401 && with_cookie.header("www-authenticate") == "Bearer", "{with_cookie:?}");
     let get = |path: &str| anyhow::Ok(WebClient::new(&[])?.request("GET", &api(path))?.bearer_auth(admin));
     let write = client.send(get("control.v1.Control/Execute")?)?;

@@ -6,10 +6,9 @@ use super::*;
 use crate::state::audit_message;
 use crate::state::command::{Observation, Observations, Observed, PushedCommit};
 
-/// All clusters are assigned c1, at the current fleet level.
+/// All clusters are assigned c1.
 fn deployed() -> Log {
     let mut log = Log::new();
-    log.apply(vec![Command::Level(hub_desired::feature::LEVEL)]);
     log.publish("c1", "one", "");
     log.advance(Vec::new(), &[0, 1, 2]);
     log

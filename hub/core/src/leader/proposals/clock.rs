@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
-
 use super::ProposalQueue;
 use crate::limits;
 use crate::planner::{Connectivity, Maintenance, PlannerInputs};
@@ -120,7 +118,7 @@ impl ProposalQueue {
     pub(super) fn with_elapsed_time(&mut self, fleet: &Fleet, mut commands: Vec<Command>) -> Vec<Command> {
         let elapsed = self.clock.elapsed();
         let is_due = !commands.is_empty() || self.clock.is_due();
-        if elapsed > 0 && is_due && fleet.supports(Feature::Rollouts) && any_rollout_needs_clock(fleet) {
+        if elapsed > 0 && is_due && any_rollout_needs_clock(fleet) {
             self.clock.proposed_until = Some(self.clock.now);
             commands.insert(0, Command::Pass(elapsed));
         }

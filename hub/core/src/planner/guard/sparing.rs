@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::removals::Removals;
 use hub_desired::source::catalog::Guard;
 use proto_model::verdict::{APPLY_RULES, KEPT_OBJECTS_MAX};
@@ -27,7 +26,7 @@ pub(crate) fn spare_in_rollback(
     hub: &Guard,
     all: &mut BTreeMap<u32, Arc<Removals>>,
 ) {
-    if !bundle.is_rolling_back() || !fleet.supports(Feature::Verdicts) {
+    if !bundle.is_rolling_back() {
         return;
     }
     let original = all.clone();

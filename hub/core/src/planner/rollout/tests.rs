@@ -77,7 +77,6 @@ impl Fixture {
         holds.add(Reason::DependencyInCluster, self.blocked.clone());
         evaluation(&RolloutInputs {
             has_waiting_fix: false,
-            may_reopen_wave: true,
             has_later_stage: false,
             absent_canaries: &WaveMembers::new(),
             missed: &RoaringBitmap::new(),

@@ -52,7 +52,7 @@ impl Evaluator<'_> {
     /// is too late for that once this group or a later one has updated a cluster.
     pub(super) fn group_to_reopen(&self, current: &WaveGroup) -> Option<(&WaveGroup, &RoaringBitmap)> {
         let (rollout, inputs) = (self.rollout, self.inputs);
-        if !inputs.may_reopen_wave || rollout.is_rollback {
+        if rollout.is_rollback {
             return None;
         }
         let updated = rollout.without_exempt(&rollout.moved.0);

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use imbl::OrdSet;
 use proto_model::time;
@@ -94,7 +93,6 @@ impl AccessControl {
 
 impl AccessHandler<'_> {
     pub(in crate::state) fn change_ca(&mut self, action: &CaAction) -> Result<String, Refused> {
-        self.header.require(Feature::CaRotation)?;
         match action {
             CaAction::Start { keys, overlap_secs } => self.start_ca_rotation(keys, *overlap_secs),
             CaAction::Extend { overlap_secs } => self.extend_ca_overlap(*overlap_secs),

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::spec::{Role, RoleBindingSpec};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -94,7 +93,6 @@ impl Access {
 
 impl AccessHandler<'_> {
     pub(in crate::state) fn change_access(&mut self, action: &AccessAction, actor: &str) -> Result<String, Refused> {
-        self.header.require(Feature::Access)?;
         let now = self.header.at_unix_millis();
         let access = Arc::make_mut(&mut self.access.records);
         match action {
@@ -119,7 +117,6 @@ impl AccessHandler<'_> {
         name: &str,
         spec: Option<&RoleBindingSpec>,
     ) -> Result<(), Refused> {
-        self.header.require(Feature::Access)?;
         let bindings = &mut Arc::make_mut(&mut self.access.records).bindings;
         match spec {
             Some(spec) => bindings.insert(name.into(), spec.clone()),

@@ -25,7 +25,7 @@ pub struct AccessControl {
     replica_tokens: OrdMap<String, ReplicaToken>,
     /// Replaced on each change, so comparing pointers detects one.
     records: Arc<Access>,
-    /// `None` while the hub has the CA from `init`. From level 6.
+    /// `None` while the hub has the CA from `init`.
     ca: Option<Arc<CaRotation>>,
 }
 

@@ -1,4 +1,4 @@
-//! The commands of change freezes. From level 9.
+//! The commands of change freezes.
 
 use hub_desired::source::catalog::spec::FreezeSpec;
 use proto_model::Digest;

@@ -17,7 +17,7 @@ pub struct OperatorRequest {
     pub actor: String,
     #[serde(rename = "why")]
     pub reason: String,
-    /// For an approval, the groups of a signed-in user. From level 10.
+    /// For an approval, the groups of a signed-in user.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
     #[serde(rename = "deed")]
@@ -82,11 +82,9 @@ pub enum OperatorAction {
         shown: Digest,
     },
     Access(AccessAction),
-    /// From level 6.
     Ca(CaAction),
-    /// From level 9.
     Freeze(super::FreezeAction),
-    /// Records that a log was opened. From level 9.
+    /// Records that a log was opened.
     ReadLog {
         cluster: String,
         bundle: String,
@@ -94,9 +92,8 @@ pub enum OperatorAction {
         pod: String,
         container: String,
     },
-    /// From level 9.
     BulkSuspension(BulkSuspension),
-    /// Revokes the join token with this id. From level 10.
+    /// Revokes the join token with this id.
     RevokeToken(String),
 }
 
@@ -138,8 +135,8 @@ pub enum RolloutAction {
     RollBack { to: Digest },
     /// Follows Git again after a rollback.
     Unpin,
-    /// Starts an eligible commit in a later stage, and approves a wave: by default the next that needs it. From level 9.
+    /// Starts an eligible commit in a later stage, and approves a wave: by default the next that needs it.
     Promote { commit: String, wave: Option<u32> },
-    /// Starts a commit in a later stage although the earlier ones have not proven it. From level 9.
+    /// Starts a commit in a later stage although the earlier ones have not proven it.
     Hotfix { commit: String },
 }

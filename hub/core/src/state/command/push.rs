@@ -17,7 +17,7 @@ pub struct Push {
     pub commits: Vec<PushedCommit>,
     /// Whether some did not fit, or the hub could not read back to the previous head.
     pub is_incomplete: bool,
-    /// The commits of retained revisions that it takes out of the branch. From level 12.
+    /// The commits of retained revisions that it takes out of the branch.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub removed: BTreeSet<String>,
 }

@@ -1,4 +1,4 @@
-//! The receipt that a spoke keeps for each of its bundles, and what it returns to a recovered hub. From level 12.
+//! The receipt that a spoke keeps for each of its bundles, and what it returns to a recovered hub.
 //!
 //! The hub seals a receipt, so a spoke can withhold it, but can neither read nor change it.
 

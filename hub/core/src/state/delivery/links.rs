@@ -1,4 +1,4 @@
-//! The bundles that `dependsOn` joins into an application. From level 11.
+//! The bundles that `dependsOn` joins into an application.
 //!
 //! Example: `edge` depends on `app`, and `app` on `data`. Both are dependents of `data`, so its rollouts watch them.
 

@@ -10,7 +10,7 @@
 //! | `Move` that stops the wave | `rollouts` | 1, 1 | 2, 1 | is a rollback, with `onFailure: rollback` |
 //!
 //! `decisions` has the rules by which the leader chooses the next goal, and `restores` handles what a restored hub or cluster has
-//! forgotten. All of that is written for the newest fleet level. Below it, `operations` passes a command to `legacy` instead.
+//! forgotten.
 //!
 //! These folders are **one owner**, because they change the same [`Bundle`] in one step: a new goal starts a rollout, and
 //! a rollback replaces the goal. No other part can change a stored bundle.
@@ -29,7 +29,6 @@ pub(super) mod assignments;
 pub(super) mod bundle;
 pub(super) mod decisions;
 mod garbage;
-mod legacy;
 pub(super) mod links;
 mod operations;
 pub(super) mod releases;
@@ -40,9 +39,6 @@ use std::sync::Arc;
 
 use hub_desired::goal::Pair;
 use imbl::OrdMap;
-pub(super) use legacy::endings::read_endings;
-pub(crate) use legacy::records::verdict_flags;
-pub use legacy::since::Since;
 use proto_model::Digest;
 
 use crate::state::delivery::bundle::{adopt_guard, drop_stale_approvals};

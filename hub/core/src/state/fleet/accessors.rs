@@ -37,11 +37,6 @@ impl Fleet {
     }
 
     #[must_use]
-    pub fn level(&self) -> u32 {
-        self.header.level()
-    }
-
-    #[must_use]
     pub fn hub_id(&self) -> &str {
         self.header.hub_id()
     }

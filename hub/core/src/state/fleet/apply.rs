@@ -8,7 +8,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use proto_model::Digest;
 
@@ -124,7 +123,6 @@ impl Fleet {
             Command::Recount(reported) => self.resync(reported, moved)?,
             Command::Restore(finding) => self.record_finding(finding, moved)?,
             Command::Notify(command) => self.outbox.apply(&self.header, command)?,
-            Command::Level(level) => self.raise_level(*level)?,
             Command::Pass(millis) => self.header.advance_fleet_time(*millis),
             Command::SetClock(unix_millis) => self.set_clock(*unix_millis),
             Command::DoubtClock { since_unix_millis } => self.header.set_doubt(Some(*since_unix_millis)),
@@ -217,7 +215,6 @@ impl Fleet {
     }
 
     fn apply_freeze_command(&mut self, command: &FreezeCommand) -> Result<(), Refused> {
-        self.require(Feature::Freezes)?;
         match command {
             FreezeCommand::Declare { id, name, spec } => self.hold_handler().declare_freeze(id, name, spec),
             FreezeCommand::Remove { id } => self.hold_handler().remove_freeze(id),
@@ -243,7 +240,6 @@ impl Fleet {
         let cluster = self.membership.resyncing_cluster(reported)?.clone();
         self.delivery_handler().apply_resync(&cluster, reported);
         if let Some(returned) = &reported.returned {
-            self.require(Feature::Decisions)?;
             self.hold_handler().adopt_suspensions(&reported.cluster, &returned.suspensions);
         }
         if reported.is_last {
@@ -277,13 +273,5 @@ impl Fleet {
             self.source_handler().remove_lost_renderings(missing);
             self.delivery_handler().mark_lost(missing);
         }
-    }
-
-    fn raise_level(&mut self, level: u32) -> Result<(), Refused> {
-        let previous = self.level();
-        self.header.raise_level(level)?;
-        let audit = self.audit().clone();
-        self.delivery_handler().upgrade_bundles(previous, &audit);
-        Ok(())
     }
 }

@@ -54,10 +54,4 @@ impl Fleet {
     pub fn new(hub_id: impl Into<String>) -> Self {
         Self::from_stored(&StoredFleet::new(hub_id))
     }
-
-    /// An empty state at another level, for a simulation. A hub raises its level through the log.
-    #[must_use]
-    pub fn at_level(hub_id: impl Into<String>, level: u32) -> Self {
-        Self::from_stored(&StoredFleet { level, ..StoredFleet::new(hub_id) })
-    }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use hub_desired::feature::Feature;
 use proto_model::plural::counted;
 use proto_model::time;
 
@@ -23,7 +22,7 @@ impl Fleet {
         }
         // The token itself shows a repetition.
         let new_token = match &request.action {
-            OperatorAction::CreateToken(token) if self.supports(Feature::JoinTokenRevocation) => Some(&token.id),
+            OperatorAction::CreateToken(token) => Some(&token.id),
             _ => None,
         };
         if let Some(id) = new_token.filter(|id| self.tokens().contains_key(*id)) {
@@ -66,7 +65,7 @@ impl Fleet {
             OperatorAction::Ca(action) => self.access_handler().change_ca(action),
             OperatorAction::Freeze(action) => self.apply_freeze_action(action, by),
             OperatorAction::Backup => Ok(stored_text::BACKUP_STARTED.into()),
-            OperatorAction::ReadLog { .. } => self.require(Feature::Logs).map(|()| String::new()),
+            OperatorAction::ReadLog { .. } => Ok(String::new()),
             OperatorAction::ResumeHub => self.resume_after_recovery(moved),
             OperatorAction::ReplaceCluster(name) => self.replace_cluster(name, moved),
             OperatorAction::RevokeCluster(name) => self.membership_handler().revoke_cluster(name),
@@ -84,7 +83,7 @@ impl Fleet {
         let result = self.access_handler().change_access(action, actor)?;
         match action {
             // Revoking a single credential is part of renewing it.
-            AccessAction::Revoke { subject, id: None } if self.supports(Feature::RevokedApprovals) => {
+            AccessAction::Revoke { subject, id: None } => {
                 Ok(result + &stored_text::approvals_discarded(&self.delivery_handler().discard_approvals_of(subject)))
             }
             _ => Ok(result),
@@ -92,7 +91,6 @@ impl Fleet {
     }
 
     fn apply_freeze_action(&mut self, action: &FreezeAction, by: Attribution) -> Result<String, Refused> {
-        self.require(Feature::Freezes)?;
         match action {
             FreezeAction::Start { spec, duration_millis } => {
                 self.hold_handler().start_freeze(spec, *duration_millis, &by.actor)

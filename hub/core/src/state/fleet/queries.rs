@@ -2,7 +2,6 @@
 //!
 //! Ask the others of their part, as in `fleet.delivery().is_rejected(bundle, goal)`.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,29 +15,17 @@ use roaring::RoaringBitmap;
 use super::Fleet;
 use crate::state::backfill::BackfillRequest;
 use crate::state::command::{BundleFacts, ClusterFacts, RestoreFinding, RolloutAction};
-use crate::state::delivery::read_endings;
 use crate::state::delivery::releases::commit_results;
 use crate::state::rollout::Rollout;
 use crate::state::{
-    Bundle, Cluster, ClusterId, Deployed, HeldDeletion, MissingPart, PairId, Refused, RollbackTarget, RolloutRecord,
-    Source, Suspension, Suspensions,
+    Bundle, Cluster, ClusterId, Deployed, HeldDeletion, MissingPart, PairId, RollbackTarget, RolloutRecord, Source,
+    Suspension, Suspensions,
 };
 
 impl Fleet {
     /// The bundles for which a decision may be due. `reviewed` are the bundles as of the last call.
     pub(crate) fn bundles_to_review(&self, reviewed: &imbl::OrdMap<String, std::sync::Arc<Bundle>>) -> Vec<String> {
         self.delivery_view().bundles_to_review(reviewed)
-    }
-
-    /// Whether every replica has a feature.
-    #[must_use]
-    pub fn supports(&self, feature: Feature) -> bool {
-        self.header.supports(feature)
-    }
-
-    /// Older replicas cannot decode the commands of a feature, so check this before proposing one.
-    pub fn require(&self, feature: Feature) -> Result<(), Refused> {
-        self.header.require(feature)
     }
 
     /// The fence of a cluster's current assignments.
@@ -100,7 +87,7 @@ impl Fleet {
     /// The updated clusters among `offline` that have reported nothing against the release.
     #[must_use]
     pub fn interrupted(&self, bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
-        bundle.interrupted(offline, self.supports(Feature::TrackRecords), |cluster| {
+        bundle.interrupted(offline, |cluster| {
             self.by_number(cluster).is_some_and(|(_, known)| known.supported_rules() >= Feature::Verdicts.apply_rules())
         })
     }
@@ -164,7 +151,7 @@ impl Fleet {
     /// A request stays as long as a commit has no content for one of its newcomers.
     #[must_use]
     pub fn backfill_requests(&self, source: &str) -> Vec<BackfillRequest> {
-        if self.supports(Feature::Guarantees) { self.delivery_view().backfill_requests(source) } else { Vec::new() }
+        self.delivery_view().backfill_requests(source)
     }
 
     /// Builds the history record of a rollout. Pass 0 as the end time if it is still in progress.
@@ -175,12 +162,8 @@ impl Fleet {
 
     /// The bundle's earlier rollouts and its current one, oldest first.
     #[must_use]
-    pub fn rollout_records(&self, name: &str, bundle: &Bundle) -> Vec<RolloutRecord> {
-        let mut records = self.delivery_view().rollout_records(bundle);
-        if !self.supports(Feature::Decisions) {
-            read_endings(self.audit(), name, &mut records);
-        }
-        records
+    pub fn rollout_records(&self, bundle: &Bundle) -> Vec<RolloutRecord> {
+        self.delivery_view().rollout_records(bundle)
     }
 
     /// The clusters that had passed an earlier head of the bundle's source when a later one changed the bundle.
@@ -218,19 +201,10 @@ impl Fleet {
         self.delivery_view().action_digest(bundle, action)
     }
 
-    /// The clusters that have applied their current assignment.
-    pub fn applied_clusters<'a>(&self, bundle: &'a Bundle) -> Cow<'a, RoaringBitmap> {
-        if self.supports(Feature::AppliedVersions) {
-            Cow::Borrowed(bundle.assignments.applied().current())
-        } else {
-            bundle.reports.with_sync(proto_model::Sync::Applied)
-        }
-    }
-
     /// The last content that a cluster reported as Applied.
     #[must_use]
     pub fn applied_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
-        self.delivery.applied_content(bundle, &self.applied_clusters(bundle), cluster)
+        self.delivery.applied_content(bundle, bundle.assignments.applied().current(), cluster)
     }
 
     /// Those of `missing` that the hub can do without. A cluster's assignment is not among them, because only a resync says
@@ -249,7 +223,6 @@ impl Fleet {
     /// Converts a spoke's message for the log. Returns `None` if it is outdated, already recorded, or has to wait.
     #[must_use]
     pub fn finding_of(&self, cluster: &str, strays: &Strays) -> Option<RestoreFinding> {
-        self.require(Feature::Restores).ok()?;
         self.delivery_view().finding_of(cluster, strays)
     }
 

@@ -13,17 +13,15 @@ use crate::state::notifications::Outbox;
 use crate::state::recovery::RecoveryState;
 use crate::state::sources::Sources;
 use crate::state::stored_form::StoredFleet;
-use crate::state::{AccessControl, Delivery, HubHolds, LEVEL, Membership};
+use crate::state::{AccessControl, Delivery, HubHolds, Membership};
 
-pub const FORMAT: u8 = 1;
+pub const FORMAT: u8 = 2;
 const SNAPSHOT_BUFFER_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum FleetDecodeError {
-    #[error("snapshot has format {0}, but this version reads only up to format {FORMAT}; upgrade this replica")]
+    #[error("snapshot has format {0}, but this version reads format {FORMAT}; upgrade this replica")]
     Format(u8),
-    #[error("the hub is at fleet level {0}, but this version supports only up to level {LEVEL}; upgrade this replica")]
-    Level(u32),
     #[error("cannot decode snapshot: {0}")]
     Decode(String),
 }
@@ -61,7 +59,6 @@ impl Fleet {
 
     pub(super) fn to_stored(&self) -> StoredFleet {
         StoredFleet {
-            level: self.header.level(),
             hub_id: self.header.hub_id().to_owned(),
             epoch: self.header.epoch(),
             revision: self.header.revision(),
@@ -113,9 +110,7 @@ impl Fleet {
         let mut from = BufReader::with_capacity(SNAPSHOT_BUFFER_BYTES, from);
         match from.by_ref().bytes().next() {
             Some(Ok(FORMAT)) => {
-                let fleet: Self =
-                    ciborium::from_reader(from).map_err(|error| FleetDecodeError::Decode(error.to_string()))?;
-                if fleet.level() > LEVEL { Err(FleetDecodeError::Level(fleet.level())) } else { Ok(fleet) }
+                ciborium::from_reader(from).map_err(|error| FleetDecodeError::Decode(error.to_string()))
             }
             Some(Ok(other)) => Err(FleetDecodeError::Format(other)),
             Some(Err(error)) => Err(FleetDecodeError::Decode(error.to_string())),

@@ -1,6 +1,5 @@
 //! Compares what a spoke says about itself with the state, and returns the command that stores any difference.
 
-use hub_desired::feature::Feature;
 use proto_model::encrypted::AgeRecipients;
 use proto_model::profile::{NODES, Profile};
 
@@ -37,7 +36,7 @@ impl Fleet {
             Some(stored) => stored.own.as_ref() == own && stored.shared == reported.shared,
             None => reported.is_empty(),
         };
-        (self.header.supports(Feature::AgeRecipients) && !is_stored).then(|| Command::AgeRecipients {
+        (!is_stored).then(|| Command::AgeRecipients {
             cluster: cluster.to_owned(),
             incarnation: session.incarnation,
             session: session.number,
@@ -68,9 +67,6 @@ impl Fleet {
                 return ProfileUpdate::AwaitMillis(left);
             }
         }
-        if !self.header.supports(Feature::Profiles) {
-            return ProfileUpdate::AwaitLevel;
-        }
         ProfileUpdate::Store(Box::new(Command::Profile {
             cluster: cluster.to_owned(),
             incarnation: session.incarnation,
@@ -84,7 +80,7 @@ impl Fleet {
     #[must_use]
     pub fn mode_of_spoke(&self, cluster: &str, session: SessionId, observing: bool) -> Option<Command> {
         let known = self.clusters().get(cluster).filter(|known| known.session_id() == session)?;
-        (self.header.supports(Feature::Observers) && known.observing != observing).then(|| Command::Observing {
+        (known.observing != observing).then(|| Command::Observing {
             cluster: cluster.to_owned(),
             incarnation: session.incarnation,
             session: session.number,

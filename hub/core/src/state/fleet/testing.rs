@@ -1,7 +1,7 @@
 //! Lets tests set up states that no command leads to, or only a long series. `tests/tidy` keeps other code from using it.
 //!
 //! ```ignore
-//! fleet.edit_for_test().level = 8;
+//! fleet.edit_for_test().epoch = 8;
 //! ```
 
 use std::ops::{Deref, DerefMut};

@@ -8,7 +8,6 @@
 //! | a restore at 14:00:00 | that time in Unix seconds | 44 | 14:00:00 | 905 s |
 
 mod guard_window;
-mod level;
 
 use proto_model::Fence;
 
@@ -17,7 +16,6 @@ use crate::state::stored_form::StoredFleet;
 use crate::state::{Cluster, Source};
 
 pub(crate) use guard_window::GuardWindow;
-pub use level::{next_common_level, unsupported_level};
 
 /// The epoch of a hub that was never recovered.
 const FIRST_EPOCH: u64 = 1;
@@ -25,8 +23,6 @@ const FIRST_EPOCH: u64 = 1;
 /// Where the state stands in the log, and in time.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Header {
-    /// The fleet level that all voters support.
-    level: u32,
     /// 32 hexadecimal digits.
     hub_id: String,
     /// Increases only when the hub is restored or force-recovered.
@@ -44,7 +40,6 @@ pub(super) struct Header {
 impl Header {
     pub(super) fn from_stored(stored: &StoredFleet) -> Self {
         Self {
-            level: stored.level,
             hub_id: stored.hub_id.clone(),
             epoch: stored.epoch,
             revision: stored.revision,
@@ -52,10 +47,6 @@ impl Header {
             doubted_since: stored.doubted_since,
             clock_millis: stored.clock_millis,
         }
-    }
-
-    pub(super) fn level(&self) -> u32 {
-        self.level
     }
 
     pub(super) fn hub_id(&self) -> &str {

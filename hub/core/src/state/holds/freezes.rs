@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::FreezeSpec;
 use imbl::ordmap::DiffItem;
@@ -19,7 +18,7 @@ use crate::limits;
 use crate::state::command::FreezePhase;
 use crate::state::{Cluster, Membership, Refused, results, stored_text};
 
-/// It decides what is stored, so it cannot change within a level.
+/// It decides what is stored.
 const EXPIRED_KEPT: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -119,7 +118,7 @@ impl HoldHandler<'_> {
         }
         if freeze.is_active() || freeze.actor.is_none() {
             self.holds.freezes.insert(id.to_owned(), Arc::new(freeze));
-        } else if self.header.supports(Feature::HubRecords) {
+        } else {
             self.holds.expired_freezes.push_front(Arc::new(Freeze { phase: before.phase, ..freeze }));
             self.holds.expired_freezes.truncate(EXPIRED_KEPT);
         }

@@ -26,11 +26,11 @@ use crate::state::{Delivery, Freeze, Membership, Suspensions};
 pub struct HubHolds {
     /// Active suspensions, by cluster.
     suspensions: OrdMap<String, Suspensions>,
-    /// An operator's freezes by name, and those from Git by name and version. From level 9.
+    /// An operator's freezes by name, and those from Git by name and version.
     freezes: OrdMap<String, Arc<Freeze>>,
-    /// Operators' freezes whose time has run out, newest first, in case the clock was wrong. From level 11.
+    /// Operators' freezes whose time has run out, newest first, in case the clock was wrong.
     expired_freezes: imbl::Vector<Arc<Freeze>>,
-    /// The root's policies in the `may.rollouts` of each source that has the field. From level 10.
+    /// The root's policies in the `may.rollouts` of each source that has the field.
     permitted_policies: OrdMap<String, Vec<RolloutPolicySpec>>,
 }
 

@@ -3,7 +3,6 @@
 //! A declaration that names another policy is a defect and never becomes a goal. This hold covers the goals that the
 //! source published before the root restricted it.
 
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 use imbl::OrdMap;
 
@@ -43,7 +42,6 @@ impl HoldHandler<'_> {
         source: &str,
         policies: Option<&[RolloutPolicySpec]>,
     ) -> Result<(), Refused> {
-        self.header.require(Feature::Approvers)?;
         match policies {
             Some(policies) => self.holds.permitted_policies.insert(source.into(), policies.to_vec()),
             None => self.holds.permitted_policies.remove(source),

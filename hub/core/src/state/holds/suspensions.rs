@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use hub_desired::feature::Feature;
 use proto_model::limits;
 use proto_model::suspend::CLUSTER;
 use proto_model::time::utc;
@@ -126,7 +125,6 @@ impl HoldHandler<'_> {
         bulk: &BulkSuspension,
         by: &Attribution,
     ) -> Result<String, Refused> {
-        self.header.require(Feature::BulkSuspensions)?;
         let changed = || Refused::Invalid("a selected cluster was just removed or resumed; try again".into());
         let bundle = bulk.bundle.as_deref();
         for number in &bulk.clusters.0 {

@@ -54,10 +54,10 @@ pub struct Cluster {
     pub since_unix_millis: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<Leaving>,
-    /// The age public keys that its spoke last reported. From level 7.
+    /// The age public keys that its spoke last reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_recipients: Option<Arc<proto_model::encrypted::AgeRecipients>>,
-    /// Whether its spoke last connected with `--observe`. From level 9.
+    /// Whether its spoke last connected with `--observe`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub observing: bool,
     /// The epoch in which its spoke last resynchronized. This happens once after each hub recovery.
@@ -67,16 +67,15 @@ pub struct Cluster {
     /// The newest apply rules that its spoke supports; `None` until a spoke reports more than the baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apply_rules: Option<u32>,
-    /// From its spoke's last Hello; see [`Cluster::backend`]. From level 7.
+    /// From its spoke's last Hello; see [`Cluster::backend`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub spoke_backend: Backend,
-    /// From level 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<Arc<StoredProfile>>,
-    /// When its certificate expired, if the hub has refused to renew it since the last connection. From level 10.
+    /// When its certificate expired, if the hub has refused to renew it since the last connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expired_unix_millis: Option<u64>,
-    /// Set once its latest session is known to have ended. From level 11.
+    /// Set once its latest session is known to have ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<Arc<LastSeen>>,
 }

@@ -1,7 +1,6 @@
 //! Join tokens, and the enrollment of clusters with them.
 
 use globset::Glob;
-use hub_desired::feature::Feature;
 use hub_desired::source::selector::check_label;
 use imbl::OrdSet;
 use proto_model::plural::counted;
@@ -21,10 +20,9 @@ pub struct TokenState {
     pub made_at: u64,
     /// Clusters that joined with it.
     pub used: OrdSet<String>,
-    /// `None` for an operator's token. From level 7.
+    /// `None` for an operator's token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<TokenOrigin>,
-    /// From level 10.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revoked: bool,
 }
@@ -35,10 +33,8 @@ const JOINED_NAMED_MAX: usize = 20;
 impl MembershipHandler<'_> {
     /// Drops the tokens that are of no further use. Fails if there is still no room for another.
     fn make_room_for_token(&mut self) -> Result<(), Refused> {
-        let is_large = self.header.supports(Feature::JoinTokenRevocation);
-        let max = if is_large { limits::JOIN_TOKENS_MAX } else { limits::FEW_JOIN_TOKENS };
         let (now, count) = (self.header.at_unix_millis(), self.membership.tokens.len());
-        let is_full = count >= max;
+        let is_full = count >= limits::JOIN_TOKENS_MAX;
         // A scan for each of 50,000 tokens would take quadratic time.
         if count > limits::FEW_JOIN_TOKENS && !is_full && !count.is_multiple_of(limits::FEW_JOIN_TOKENS) {
             return Ok(());
@@ -50,23 +46,23 @@ impl MembershipHandler<'_> {
         let is_useless = |one: &TokenState| {
             let has_expired = one.token.expires_unix_millis <= now;
             // A token that was used is kept while there is room, so that its clusters can be listed.
-            has_expired && (one.used.is_empty() || is_full) || is_large && is_full && (one.revoked || is_spent(one))
+            has_expired && (one.used.is_empty() || is_full) || is_full && (one.revoked || is_spent(one))
         };
         let useless = self.membership.tokens.iter().filter(|(_, one)| is_useless(one)).map(|(id, _)| id.clone());
         for id in useless.collect::<Vec<_>>() {
             self.membership.tokens.remove(&id);
         }
+        let max = limits::JOIN_TOKENS_MAX;
         if self.membership.tokens.len() >= max {
-            let next_step =
-                if is_large { "revoke some with `drover cluster revoke-token`" } else { "wait until some expire" };
-            return Err(Refused::Invalid(format!("a hub keeps at most {max} join tokens; {next_step}")));
+            return Err(Refused::Invalid(format!(
+                "a hub keeps at most {max} join tokens; revoke some with `drover cluster revoke-token`"
+            )));
         }
         Ok(())
     }
 
     /// Keeps further clusters from joining with a token. Those that have joined stay.
     pub(in crate::state) fn revoke_token(&mut self, id: &str) -> Result<String, Refused> {
-        self.header.require(Feature::JoinTokenRevocation)?;
         let state = self.membership.tokens.get_mut(id).ok_or_else(|| Refused::unknown("join token", id))?;
         state.revoked = true;
         let mut names: Vec<String> = state.used.iter().take(JOINED_NAMED_MAX).cloned().collect();

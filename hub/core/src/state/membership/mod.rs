@@ -18,7 +18,6 @@ mod sessions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_desired::feature::Feature;
 use hub_desired::source::selector::Selector;
 use imbl::OrdMap;
 use proto_model::name;
@@ -146,14 +145,6 @@ impl MembershipHandler<'_> {
             return Ok(known.clone());
         }
         name::check_cluster(name).map_err(|error| Refused::Invalid(error.to_string()))?;
-        if self.membership.clusters.len() >= limits::CLUSTERS_BEFORE_UPGRADE_MAX
-            && !self.header.supports(Feature::LargeFleets)
-        {
-            return Err(Refused::Invalid(format!(
-                "a hub holds at most {} clusters until all its replicas are upgraded; see `drover hub status`",
-                limits::CLUSTERS_BEFORE_UPGRADE_MAX
-            )));
-        }
         if self.membership.clusters.len() >= limits::CLUSTERS_MAX {
             return Err(Refused::Invalid(format!(
                 "a hub holds at most {} clusters; remove some with `drover cluster remove`",

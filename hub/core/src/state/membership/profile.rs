@@ -31,8 +31,6 @@ impl StoredProfile {
 #[derive(Debug, PartialEq)]
 pub enum ProfileUpdate {
     Discard,
-    /// Keep it until every replica can read the command.
-    AwaitLevel,
     AwaitMillis(u64),
     Store(Box<Command>),
 }
@@ -73,7 +71,7 @@ impl MembershipHandler<'_> {
 
 #[cfg(test)]
 mod tests {
-    use hub_desired::feature::Feature;
+
     use proto_model::profile::{KUBERNETES, NODES};
 
     use super::*;
@@ -101,8 +99,6 @@ mod tests {
     fn profile_waits_for_its_level_and_an_autoscaler_adds_one_entry_an_hour() {
         let mut fleet = Fleet::new("h");
         fleet.edit_for_test().clusters.insert("a".into(), Cluster::default());
-        assert_eq!(fleet.profile_update("a", SessionId::default(), &profile("1.30", 0), 0), ProfileUpdate::AwaitLevel);
-        fleet.edit_for_test().level = Feature::Profiles.level();
         let stored: Vec<u64> = (0..150).filter(|minute| send(&mut fleet, &profile("1.30", *minute), *minute)).collect();
         assert_eq!(stored, [0, 60, 120]);
         assert!(send(&mut fleet, &profile("1.31", 7), 150), "an upgrade does not wait");

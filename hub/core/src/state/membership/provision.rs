@@ -3,7 +3,6 @@
 //! **Invariant:** such a token is created only for a name without an enrolled key, and a name has at most one that can
 //! still be used.
 
-use hub_desired::feature::Feature;
 use proto_model::time;
 
 use super::{Membership, MembershipHandler};
@@ -76,7 +75,6 @@ impl Membership {
 impl MembershipHandler<'_> {
     pub(in crate::state) fn add_provision_token(&mut self, command: &ProvisionToken) -> Result<(), Refused> {
         let ProvisionToken { token, origin } = command;
-        self.header.require(Feature::Provisioning)?;
         if self.membership.clusters.get(&origin.manager).is_none_or(|manager| manager.revoked || manager.key.is_none())
         {
             return Err(Refused::Invalid(format!("cluster {} was revoked or removed", origin.manager)));

@@ -8,7 +8,6 @@
 
 use std::collections::BTreeSet;
 
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::spec::EventType;
 use imbl::{OrdMap, Vector};
 use proto_model::Digest;
@@ -81,9 +80,9 @@ pub enum Phase {
     AwaitingApproval(u32),
     DeletionsBlocked,
     Paused,
-    /// It may have broken another bundle. From level 11.
+    /// It may have broken another bundle.
     Suspected,
-    /// An earlier stage or metric gate has failed since it passed. From level 11.
+    /// An earlier stage or metric gate has failed since it passed.
     Lapsed,
     Failed,
     Aborted,
@@ -204,7 +203,6 @@ impl Outbox {
     }
 
     pub(super) fn apply(&mut self, header: &Header, command: &Notify) -> Result<(), Refused> {
-        header.require(Feature::Notifications)?;
         let state = &mut self.state;
         match command {
             Notify::Dequeue { receiver, through } => state.dequeue(receiver, *through),

@@ -32,7 +32,7 @@ pub struct Recovery {
 pub(super) struct RecoveryState {
     /// Set from a hub recovery until an operator resumes the hub. No assignment changes in between.
     pending: Option<Recovery>,
-    /// When the last backup was sent in full. From level 11.
+    /// When the last backup was sent in full.
     backup_unix_millis: Option<u64>,
 }
 

@@ -13,7 +13,6 @@ pub(super) mod staging;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::UnrenderedGap;
 use imbl::{OrdMap, Vector};
 use proto_model::live_fields::FieldDefinitions;
@@ -81,7 +80,7 @@ pub(super) struct Sources {
     renderings: OrdMap<Digest, Digest>,
     /// The parts of a publish in progress.
     staged: Option<Staged>,
-    /// The definitions of live fields, by bundle. Their values are never stored. From level 9.
+    /// The definitions of live fields, by bundle. Their values are never stored.
     live_fields: OrdMap<String, FieldDefinitions>,
 }
 
@@ -165,10 +164,7 @@ impl SourceHandler<'_> {
         name::check_source(source).map_err(|error| Refused::Invalid(error.to_string()))?;
         let known = self.sources.by_name.get(source);
         let same = known.is_some_and(|one| one.url == url && one.reference == reference && one.path == path);
-        let max = match self.header.supports(Feature::ManyTeams) {
-            true => limits::SOURCES_MAX,
-            false => limits::SOURCES_BEFORE_UPGRADE_MAX,
-        };
+        let max = limits::SOURCES_MAX;
         if known.is_none() && self.sources.by_name.len() > max {
             return Err(Refused::Invalid(format!("a hub can follow at most {max} additional sources")));
         }

@@ -10,10 +10,7 @@ use crate::state::command::{BundleHead, GoalPart};
 const CLUSTERS: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 fn hub() -> Hub {
-    let mut hub = Hub::new(&CLUSTERS);
-    hub.queue.push(Command::Level(LEVEL));
-    hub.run();
-    hub
+    Hub::new(&CLUSTERS)
 }
 
 /// The pair of each cluster; `None` if it is not targeted.

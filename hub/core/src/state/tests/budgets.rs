@@ -27,8 +27,6 @@ fn deletions_are_summed_over_the_fleet_and_a_day() {
 /// Four deletions have passed the guard, and four more wait. `during` is the leader's time and trust for the first four.
 fn hub_with_held_deletions(during: (i64, Trust)) -> Hub {
     let mut hub = Hub::new(&["a"]);
-    hub.queue.push(Command::Level(LEVEL));
-    hub.run();
     let [ten, six] = [10, 6].map(|count| ["ConfigMap", "Secret"].map(|kind| hub.facts.variant(kind, &names(count))));
     hub.publish("c1", &[("x", ten[0]), ("y", ten[1])]);
     set_clock(&mut hub, during);

@@ -112,6 +112,6 @@ fn no_caller_waits_for_the_request() {
     let Hub { fleet, queue, facts, now, .. } = &mut fixture.hub;
     let _ = queue.poll_timers(fleet, *now, 2 * limits::DEADLOCK_CHECK_SECS * 1_000);
     let commands = queue.next(fleet, facts, &Guard::default(), *now).unwrap().entry.commands;
-    assert!(matches!(commands.last(), Some(Command::Operator(_))), "{commands:?}");
+    assert!(matches!(commands[..], [.., Command::Operator(_), Command::Decided(_)]), "{commands:?}");
     assert!(commands.iter().all(Command::is_leader_generated));
 }

@@ -260,7 +260,7 @@ fn failed_first_release_stays_until_fixed() {
     let mut fixture = RolloutFixture::over(hub);
     fixture.advance(0);
     fixture.advance(15);
-    assert!(matches!(fixture.state(), State::Aborted(_)), "it is not tried again");
+    assert!(matches!(fixture.state(), State::Failed { .. }), "it is not tried again: {:?}", fixture.state());
     assert_eq!(
         (fixture.clusters_with(bad).len(), fixture.hub.bundle("web").deletions.held().len()),
         (1, 0),

@@ -1,6 +1,5 @@
 //! Tests of transfers between bundles and of the keep, confirm and orphan prune policies.
 
-use hub_desired::feature::Feature;
 use proto_model::Permit;
 use proto_model::annotations::Prune;
 
@@ -275,9 +274,8 @@ fn prune_keep_objects_do_not_trigger_the_guard() {
 /// The spoke gets both changes at once, so it transfers the object instead of deleting it.
 #[test]
 fn rollback_keeps_an_object_that_was_taken_over_after_its_deletion_was_approved() {
-    let holds_rollback = |level: u32, is_deleted_first: bool| {
+    let holds_rollback = |is_deleted_first: bool| {
         let mut hub = Hub::new(&["a"]);
-        hub.fleet.edit_for_test().level = level;
         let [many, few, theirs, more] =
             [0..30, 0..1, 30..35, 29..35].map(|range| hub.facts.variant("ConfigMap", &object_names(range)));
         hub.publish("c1", &[("giver", many), ("taker", theirs)]);
@@ -307,8 +305,6 @@ fn rollback_keeps_an_object_that_was_taken_over_after_its_deletion_was_approved(
         assert_eq!(taker.deletions.held().is_empty(), taker.assignments.permit(0).deletions == 1);
         !taker.deletions.held().is_empty()
     };
-    let level = Feature::ApprovedTransfers.level();
-    assert!(holds_rollback(level, false));
-    assert!(!holds_rollback(level, true), "the new owner created the object");
-    assert!(!holds_rollback(level - 1, false), "older replicas must agree");
+    assert!(holds_rollback(false));
+    assert!(!holds_rollback(true), "the new owner created the object");
 }

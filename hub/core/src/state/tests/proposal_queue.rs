@@ -133,24 +133,21 @@ fn queued_moves_are_replanned_when_their_bundle_changes() {
 #[test]
 fn expired_tokens_free_capacity() {
     let mut fleet = Fleet::new("h");
-    for n in 0..limits::FEW_JOIN_TOKENS {
+    for n in 1..limits::FEW_JOIN_TOKENS {
         let admits = Token { id: format!("t{n}"), names: vec!["*".into()], expires_unix_millis: 10, ..token(1) };
         apply(&mut fleet, Command::Token(admits)).unwrap();
-        let cluster = format!("c{n}");
-        let enrol = Command::Enrol { cluster, token: format!("t{n}"), key: Digest([1; 32]) };
-        apply(&mut fleet, enrol).unwrap();
     }
-    let more = Token { id: "more".into(), ..token(1) };
-    assert!(apply(&mut fleet, Command::Token(more.clone())).is_err(), "no token has expired yet");
-    let entry = Entry { parent: fleet.revision(), at_unix_millis: 20, commands: vec![Command::Token(more)] };
-    fleet.apply(&entry).unwrap();
-    assert_eq!(fleet.tokens().len(), 1);
+    apply(&mut fleet, Command::Enrol { cluster: "a".into(), token: "t1".into(), key: Digest([1; 32]) }).unwrap();
+    let more = |id: &str| Command::Token(Token { id: id.into(), ..token(1) });
+    apply(&mut fleet, more("early")).unwrap();
+    assert_eq!(fleet.tokens().len(), limits::FEW_JOIN_TOKENS, "no token has expired yet");
+    fleet.apply(&Entry { parent: fleet.revision(), at_unix_millis: 20, commands: vec![more("late")] }).unwrap();
+    assert_eq!(Vec::from_iter(fleet.tokens().keys()), ["early", "late", "t1"], "a used token lists its clusters");
 }
 
 #[test]
 fn there_is_a_token_for_every_cluster_and_revoked_ones_make_room() {
     let mut fleet = Fleet::new("h");
-    apply(&mut fleet, Command::Level(LEVEL)).unwrap();
     let create =
         |n: usize| operator(&format!("r{n}"), OperatorAction::CreateToken(Token { id: format!("t{n}"), ..token(1) }));
     for n in 0..limits::JOIN_TOKENS_MAX {
@@ -211,17 +208,17 @@ fn only_affected_reports_start_or_stop_to_count() {
         hub.queue.report("a".into(), session, report.clone());
         hub.run();
         assert!(changes_fleet(&before, "a", session, report) && !changes_fleet(&hub.fleet, "a", session, report));
-        assert_eq!(affected_reports(&before, &hub.fleet).unwrap(), [("a", "main/web")], "{report:?}");
+        assert_eq!(affected_reports(&before, &hub.fleet), [("a", "main/web")], "{report:?}");
     }
-    assert_eq!(affected_reports(&hub.fleet, &hub.fleet).unwrap(), []);
+    assert_eq!(affected_reports(&hub.fleet, &hub.fleet), []);
 
     let before = hub.fleet.clone();
     hub.queue.push(attach("a", session.number + 1));
     hub.run();
-    assert_eq!(affected_reports(&before, &hub.fleet).unwrap(), [("a", "main/db"), ("a", "main/web")]);
+    assert_eq!(affected_reports(&before, &hub.fleet), [("a", "main/db"), ("a", "main/web")]);
     let before = hub.fleet.clone();
     hub.publish("c2", &[("web", web), ("db", db[1])]);
-    assert_eq!(affected_reports(&before, &hub.fleet).unwrap(), [("a", "main/db"), ("b", "main/db")]);
+    assert_eq!(affected_reports(&before, &hub.fleet), [("a", "main/db"), ("b", "main/db")]);
 }
 
 #[test]

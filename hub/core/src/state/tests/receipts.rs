@@ -16,8 +16,6 @@ const ROLLS_BACK: &str = r#"{"onFailure": "rollback", "waves": [{"take": 1, "soa
 
 fn start() -> (RolloutFixture, Pair) {
     let (mut fixture, first) = RolloutFixture::new(CANARY);
-    fixture.hub.queue.push(Command::Level(LEVEL));
-    fixture.advance(0);
     apply(&mut fixture.hub.fleet, Command::Token(Token { names: vec!["*".into()], ..token(9) })).unwrap();
     for cluster in ALL {
         let key = Digest::of(cluster.as_bytes());

@@ -1,7 +1,6 @@
 //! Tests of hub recovery from an older state.
 
 use command::{ResyncedBundle, ResyncedCluster};
-use hub_desired::feature::Feature;
 use proto_model::Permit;
 
 use super::*;
@@ -193,9 +192,8 @@ fn rollback_of_resynced_content_stays_held_across_many_commits() {
 
 /// After the backup, an object moves from `web` to `old` and starts to move back, so both have their recovered
 /// assignments again. Returns the deletions that `old` is permitted once `web` drops the object.
-fn permit_of_previous_owner(level: u32, has_settled: bool) -> u64 {
+fn permit_of_previous_owner(has_settled: bool) -> u64 {
     let mut hub = Hub::new(&["a"]);
-    hub.fleet.edit_for_test().level = level;
     let [both, one] = [2, 1].map(|count| hub.facts.variant("ConfigMap", &names(count)));
     let old = hub.facts.variant("Service", &names(1));
     hub.publish("c1", &[("web", both), ("old", old)]);
@@ -214,34 +212,6 @@ fn permit_of_previous_owner(level: u32, has_settled: bool) -> u64 {
 
 #[test]
 fn unchanged_assignment_may_finish_a_forgotten_transfer() {
-    assert_eq!(permit_of_previous_owner(Feature::ResyncTransfers.level(), false), 1);
-    assert_eq!(
-        permit_of_previous_owner(Feature::ResyncTransfers.level(), true),
-        0,
-        "the bundle holds nothing for another"
-    );
-    assert_eq!(permit_of_previous_owner(Feature::ResyncTransfers.level() - 1, false), 0, "older replicas must agree");
-}
-
-/// A manual rollback marks its release as proven even if no cluster becomes healthy on it.
-#[test]
-fn reinstalled_cluster_gets_no_fallback_that_only_ever_failed() {
-    for is_healthy_elsewhere in [false, true] {
-        let (mut fixture, _) = rollout::RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 3}]}"#);
-        fixture.set_offline(&["b", "c"]);
-        let bad = fixture.publish("c2", 3);
-        let to = fixture.hub.bundle("web").past.release();
-        fixture.advance(15);
-        fixture.act(command::RolloutAction::RollBack { to }).unwrap();
-        fixture.set_offline(&[]);
-        fixture.act(command::RolloutAction::Unpin).unwrap();
-        assert_eq!((fixture.clusters_with(bad).len(), fixture.hub.bundle("web").proofs.proven().len()), (3, 2));
-        if is_healthy_elsewhere {
-            fixture.report_healthy("b", bad);
-        }
-        let reported = resync(&fixture.hub, "c", Vec::new(), &["web"]);
-        fixture.hub.queue.push(Command::Recount(reported));
-        fixture.advance(0);
-        assert_eq!(assigned(&fixture.hub, "web", "c"), is_healthy_elsewhere.then_some(bad));
-    }
+    assert_eq!(permit_of_previous_owner(false), 1);
+    assert_eq!(permit_of_previous_owner(true), 0, "the bundle holds nothing for another");
 }

@@ -252,7 +252,7 @@ fn on_failure_rollback_restores_the_previous_release() {
     fixture.report_healthy(&canary, bad);
     assert_eq!(fixture.clusters_with(bad).len(), 3);
     fixture.advance(15);
-    assert_eq!(fixture.clusters_with(bad), [&*canary], "the last wave is rolled back first");
+    assert!(fixture.clusters_with(bad).is_empty());
     for cluster in ["a", "b", "c"] {
         fixture.report_healthy(cluster, first);
     }
@@ -315,7 +315,7 @@ fn rollback_digest_covers_the_reviewed_variables() {
     assert_ne!(about, shown);
 }
 
-/// A cluster that catches up and never becomes healthy must not block the others forever.
+/// A cluster that catches up and never becomes healthy fails, and the release then goes to no other.
 #[test]
 fn deadline_applies_to_clusters_that_catch_up() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}], "deadline": "15m"}"#);
@@ -331,9 +331,9 @@ fn deadline_applies_to_clusters_that_catch_up() {
     fixture.set_offline(&[]);
     assert_eq!(fixture.clusters_with(two).len(), 2);
     fixture.advance(14);
-    assert_eq!(fixture.clusters_with(two).len(), 2);
+    assert!(fixture.rollout().catch_ups.failed().is_empty());
     fixture.advance(1);
-    assert_eq!(fixture.clusters_with(two).len(), 3);
+    assert_eq!((fixture.rollout().catch_ups.failed().len(), fixture.clusters_with(two).len()), (1, 2));
 }
 
 #[test]

@@ -18,14 +18,6 @@ fn marked() -> Identity {
 }
 
 impl Hub {
-    /// A new fleet starts at the first level, which records no changes.
-    fn at_newest_level(clusters: &[&str]) -> Self {
-        let mut hub = Self::new(clusters);
-        hub.queue.push(Command::Level(LEVEL));
-        hub.run();
-        hub
-    }
-
     /// What the move of a cluster to the head would remove.
     fn removals_at_head(&self, name: &str, cluster: ClusterId) -> Arc<Removals> {
         let bundle = self.bundle(name);
@@ -48,7 +40,7 @@ impl Hub {
 
 /// Three clusters that run the marked object without a prune policy.
 fn start(policy: &str) -> RolloutFixture {
-    let mut hub = Hub::at_newest_level(&["a", "b", "c"]);
+    let mut hub = Hub::new(&["a", "b", "c"]);
     let first = hub.release(Some(Prune::Delete), 1);
     hub.publish("c1", &[("web", first)]);
     hub.policy = Some(Arc::new(serde_json::from_str(policy).unwrap()));
@@ -146,7 +138,7 @@ fn keep_holds_when_a_newer_commit_replaces_its_rollout() {
 #[test]
 fn keep_holds_if_it_was_assigned_and_never_applied() {
     for is_applied in [false, true] {
-        let mut hub = Hub::at_newest_level(&["a"]);
+        let mut hub = Hub::new(&["a"]);
         for (version, prune) in [(1, Some(Prune::Delete)), (2, Some(Prune::Keep)), (3, None)] {
             let pair = hub.release(prune, version);
             hub.publish(&format!("c{version}"), &[("web", pair)]);
@@ -160,7 +152,7 @@ fn keep_holds_if_it_was_assigned_and_never_applied() {
 
 #[test]
 fn keep_reaches_a_stage_that_skipped_the_commit() {
-    let mut hub = Hub::at_newest_level(&["a", "b"]);
+    let mut hub = Hub::new(&["a", "b"]);
     let first = hub.release(Some(Prune::Delete), 1);
     for (version, prune) in [(1, Some(Prune::Delete)), (2, Some(Prune::Keep)), (3, None)] {
         let pair = hub.release(prune, version);
@@ -184,7 +176,7 @@ fn keep_reaches_a_stage_that_skipped_the_commit() {
 
 #[test]
 fn a_job_named_by_version_ships_all_day() {
-    let mut hub = Hub::at_newest_level(&["a"]);
+    let mut hub = Hub::new(&["a"]);
     for version in 0..9 {
         let objects = [object("batch/v1", "Job", &format!("migrate-v{version}")), marked()];
         let pair = hub.facts.of(objects.into_iter().collect());
@@ -195,7 +187,7 @@ fn a_job_named_by_version_ships_all_day() {
 
 #[test]
 fn a_namespace_in_use_is_orphaned_without_an_approval() {
-    let mut hub = Hub::at_newest_level(&["a"]);
+    let mut hub = Hub::new(&["a"]);
     let namespace = Identity { namespace: String::new(), ..object("v1", "Namespace", "shop") };
     let releases = [vec![namespace.clone(), marked()], vec![marked()], vec![namespace.clone(), marked()]];
     for (version, objects) in releases.into_iter().enumerate() {

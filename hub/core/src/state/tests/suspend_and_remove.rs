@@ -19,7 +19,7 @@ impl Hub {
         let answers = self.fleet.apply(&next.entry)?;
         self.run();
         match &answers[..] {
-            [CommandOutput::Operator { message, .. }] => Ok(message.clone()),
+            [CommandOutput::Operator { message, .. }, ..] => Ok(message.clone()),
             other => panic!("{other:?}"),
         }
     }
@@ -256,9 +256,6 @@ fn bulk_suspension_changes_all_clusters_or_none() {
         let (selector, clusters) = ("site".into(), Bits([0, 1].into()));
         OperatorAction::BulkSuspension(BulkSuspension { selector, clusters, bundle: None, duration_millis })
     };
-    hub.fleet.edit_for_test().level = 8;
-    assert!(hub.request(bulk(Some(HOUR))).unwrap_err().to_string().contains("upgrade all replicas"));
-    hub.fleet.edit_for_test().level = 9;
     hub.suspend(None, HOUR).unwrap();
     assert!(hub.request(bulk(None)).is_err(), "b is not suspended");
     assert!(hub.fleet.holds().has_suspension("a", None));

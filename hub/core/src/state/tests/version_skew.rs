@@ -1,7 +1,5 @@
 //! Spokes that are older than the hub.
 
-use hub_desired::feature::Feature;
-
 use super::*;
 use crate::sync::admission;
 
@@ -28,8 +26,6 @@ impl Hub {
 
 fn upgraded_hub() -> Hub {
     let mut hub = Hub::new(&["old", "new"]);
-    hub.queue.push(Command::Level(Feature::SpokeRules.level()));
-    hub.run();
     hub.connect_spoke("old", 0);
     hub.connect_spoke("new", 2);
     hub
@@ -72,14 +68,7 @@ fn downgraded_spoke_gets_no_new_features() {
 }
 
 #[test]
-fn nothing_is_stored_while_an_old_replica_may_run() {
-    let mut hub = Hub::new(&["new"]);
-    hub.connect_spoke("new", 2);
-    assert_eq!(hub.fleet.clusters()["new"].apply_rules, None);
-}
-
-#[test]
-fn age_recipients_wait_for_their_level_and_outlast_a_downgrade() {
+fn age_recipients_outlast_a_downgrade() {
     use proto_model::encrypted::AgeRecipients;
 
     let mut hub = Hub::new(&["new"]);
@@ -87,9 +76,6 @@ fn age_recipients_wait_for_their_level_and_outlast_a_downgrade() {
     let command = |hub: &Hub, reported: &AgeRecipients| {
         hub.fleet.age_recipients_of_spoke("new", hub.fleet.clusters()["new"].session_id(), reported)
     };
-    assert_eq!(command(&hub, &keys), None);
-    hub.queue.push(Command::Level(Feature::AgeRecipients.level()));
-    hub.run();
     assert_eq!(command(&hub, &AgeRecipients::default()), None);
     let store = command(&hub, &keys).unwrap();
     hub.queue.push(store);

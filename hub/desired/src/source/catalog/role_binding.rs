@@ -14,7 +14,6 @@ use super::Declared;
 use super::source_spec::ClusterLimit;
 use super::validate::{Finding, Severity};
 use super::workload_claims::Claim;
-use crate::feature::Feature;
 use crate::limits;
 use crate::source::selector::Selector;
 
@@ -117,23 +116,6 @@ impl BindingSubject {
             .iter()
             .try_for_each(|name| name::check_label("credentials", name, 63))
             .map_err(|error| error.to_string())
-    }
-}
-
-impl RoleBindingSpec {
-    /// The feature that replicas need to store it.
-    #[must_use]
-    pub fn feature(&self) -> Feature {
-        let has_workload = self.subjects.iter().any(|subject| subject.kind == BindingSubjectKind::Workload);
-        if has_workload { Feature::Workloads } else { self.role.feature() }
-    }
-}
-
-impl Role {
-    /// The feature that replicas need to store it.
-    #[must_use]
-    pub fn feature(self) -> Feature {
-        if self == Self::Planner { Feature::Workloads } else { Feature::Access }
     }
 }
 

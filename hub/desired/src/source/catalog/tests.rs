@@ -121,7 +121,6 @@ fn team_may_query_only_listed_prometheus_servers() {
         let parsed = parse_within(&files, "team", Some(&may), None, &mut Cache::default());
         assert_eq!(parsed.catalog.held.is_empty(), is_allowed, "{server}: {:?}", parsed.defects);
         assert!(parsed.defects.iter().all(|defect| defect.line == 4 && defect.message.contains("may.prometheus")));
-        assert!(!parsed.catalog.features_above(4).is_empty());
     }
 }
 
@@ -172,7 +171,11 @@ fn only_the_root_source_grants_enrollment() {
     };
     let valid = files("{names: [shop-*], labels: {tier: store}, allowedLabels: {region: [eu]}}");
     let root = parse(&valid, "main", None, &mut Cache::default());
-    assert!(root.defects.is_empty() && !root.catalog.features_above(6).is_empty(), "{:?}", root.defects);
+    assert!(
+        root.defects.is_empty() && root.catalog.clusters.values().any(|one| !one.spec.may_enroll.is_empty()),
+        "{:?}",
+        root.defects
+    );
     let team = parse_within(&valid, "team", Some(&May::default()), None, &mut Cache::default());
     assert!(!team.defects.is_empty() && team.catalog.clusters.is_empty());
     for (grant, part) in [
@@ -184,12 +187,12 @@ fn only_the_root_source_grants_enrollment() {
     ] {
         let parsed = parse(&files(grant), "main", None, &mut Cache::default());
         assert!(parsed.defects.iter().any(|defect| defect.message.contains(part)), "{grant}: {:?}", parsed.defects);
-        assert!(parsed.catalog.features_above(6).is_empty());
+        assert!(parsed.catalog.clusters.values().all(|one| one.spec.may_enroll.is_empty()));
     }
 }
 
 #[test]
-fn preflight_needs_level_8_and_is_stored_only_if_set() {
+fn preflight_is_stored_only_if_set() {
     let catalog = |spec: &str| {
         let text = format!("apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: web}}\nspec: {spec}");
         let parsed = parse(&snapshot(&[("drover.yaml", "1", Some(&text))]), "main", None, &mut Cache::default());
@@ -197,16 +200,14 @@ fn preflight_needs_level_8_and_is_stored_only_if_set() {
         parsed.catalog
     };
     let plain = catalog("{}");
-    assert!(plain.features_above(7).is_empty() && !String::from_utf8(plain.encode()).unwrap().contains("preflight"));
-    // An older replica cannot decode either value.
+    assert!(!String::from_utf8(plain.encode()).unwrap().contains("preflight"));
     for set in ["{preflight: false}", "{preflight: true}"].map(catalog) {
-        assert!(!set.features_above(7).is_empty());
         assert_eq!(Catalog::decode(&set.encode()).unwrap(), set);
     }
 }
 
 #[test]
-fn promotion_needs_a_known_upstream_no_cycle_and_level_9() {
+fn promotion_needs_a_known_upstream_and_no_cycle() {
     let parsed = |links: &[(&str, &str)]| {
         let header = "---\napiVersion: drover.dev/v1alpha1\nkind: Bundle\n";
         let mut text = format!("{header}metadata: {{name: dev}}\nspec: {{}}\n");
@@ -219,7 +220,6 @@ fn promotion_needs_a_known_upstream_no_cycle_and_level_9() {
     let chain: Vec<(&str, &str)> = names.windows(2).map(|pair| (pair[1], pair[0])).collect();
     let valid = parsed(&chain[..9]).catalog;
     assert_eq!((valid.stages().len(), valid.held.len()), (10, 0));
-    assert_eq!(valid.features_above(8), [crate::feature::Feature::Promotion]);
     for (links, message) in [
         (vec![("j", "test")], "unknown bundle \"main/test\""),
         (vec![("j", "team/dev")], "same source"),

@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 
 use hub_core::state::Fleet;
 use hub_core::state::command::{CaAction, CaKeys, MovedOperator, OperatorAction, OperatorRequest};
-use hub_desired::feature::Feature;
 use proto_wire::access::rotate_ca_request::Step;
 use proto_wire::{access as wire, timestamp};
 use tonic::Status;
@@ -72,14 +71,8 @@ impl CaRotations {
         let (step, fleet) = (request.step(), caller.state.fleet());
         let wire::RotateCaRequest { request_id, reason, overlap_seconds, force, intermediate, .. } = request;
         validate(&request_id, &reason)?;
-        fleet.require(Feature::CaRotation).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
         if intermediate.is_some() != (step == Step::StartIntermediate) {
             return Err(invalid_field("intermediate", "intermediate and STEP_START_INTERMEDIATE require each other"));
-        }
-        if intermediate.is_some() {
-            // An older replica would issue certificates that outlive it.
-            let required = fleet.require(Feature::IntermediateCas);
-            required.map_err(|refused| Status::failed_precondition(refused.to_string()))?;
         }
         let authority = self.identity.authority_at(fleet).await?;
         let old_expiry = authority.previous_expiry().unwrap_or_else(|| authority.expiry());

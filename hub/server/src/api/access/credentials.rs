@@ -8,7 +8,6 @@ use std::time::{Duration, SystemTime};
 use hub_core::access::{Bearer, Subject, SubjectKind};
 use hub_core::state::Credential;
 use hub_core::state::command::{AccessAction, OperatorAction, OperatorRequest};
-use hub_desired::feature::Feature;
 use proto_model::Digest;
 use proto_wire::access as wire;
 use tonic::Status;
@@ -121,9 +120,6 @@ impl Credentials {
     async fn propose(&self, caller: &Caller, audit: Audit, action: AccessAction) -> Result<CommandOutput, Status> {
         let (request, reason) = audit;
         validate(&request, &reason)?;
-        let role = if let AccessAction::Issue { role, .. } = action { role } else { None };
-        let feature = role.map_or(Feature::Access, hub_core::access::Role::feature);
-        caller.state.fleet().require(feature).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
         let request = OperatorRequest {
             groups: Vec::new(),
             request,

@@ -6,7 +6,6 @@ use hub_core::access::Role;
 use hub_core::planner::guard;
 use hub_core::state::command::{FreezeAction, OperatorAction, OperatorRequest, RolloutAction, Token};
 use hub_core::state::{CommandResult, Fleet};
-use hub_desired::feature::Feature;
 use hub_views::status::StatusSource as _;
 use proto_model::Digest;
 use proto_model::replica_token::ReplicaToken;
@@ -216,12 +215,9 @@ impl Commands {
             .index)
     }
 
-    /// Stores the time of a backup, unless a replica could not read that.
+    /// Stores the time of a backup.
     pub(super) async fn record_backup(&self) -> Result<(), Status> {
-        let is_supported = self.log.state().fleet().supports(Feature::HubRecords);
-        if is_supported {
-            self.leader.command(hub_core::state::command::Command::BackedUp).await?;
-        }
+        self.leader.command(hub_core::state::command::Command::BackedUp).await?;
         Ok(())
     }
 
@@ -343,7 +339,6 @@ fn approver_groups(caller: &Caller, action: &OperatorAction) -> Vec<String> {
 }
 
 fn revoke_token(fleet: &Fleet, id: String) -> Result<OperatorAction, Status> {
-    fleet.require(Feature::JoinTokenRevocation).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
     // The id is not repeated, because it may be a secret that was pasted by mistake.
     let unknown = || Status::failed_precondition("no join token has this id; list them with `drover get tokens`");
     fleet.tokens().contains_key(&id).then_some(OperatorAction::RevokeToken(id)).ok_or_else(unknown)

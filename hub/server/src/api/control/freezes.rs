@@ -3,7 +3,6 @@
 use hub_core::access::Role;
 use hub_core::state::command::{FreezeAction, OperatorAction};
 use hub_core::state::{Fleet, Freeze};
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::spec::FreezeSpec;
 use hub_desired::source::selector::Selector;
 use proto_wire::control::execute_request::Command;
@@ -21,7 +20,6 @@ pub(super) fn action(
     command: Command,
 ) -> Result<OperatorAction, Status> {
     let fleet = caller.state.fleet();
-    fleet.require(Feature::Freezes).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
     Ok(OperatorAction::Freeze(match command {
         // For a retry, the log returns the remembered result and ignores the action.
         _ if fleet.requests().contains_key(request_id) => FreezeAction::End { names: Vec::new() },

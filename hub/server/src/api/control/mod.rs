@@ -1,8 +1,6 @@
-//! Implements the gRPC service for operators: commands, backups and the deprecated reads.
+//! Implements the gRPC service for operators: commands and backups.
 
 mod actions;
-mod deprecated;
-mod diff;
 mod execute;
 mod freezes;
 mod names;
@@ -13,11 +11,9 @@ mod suspensions;
 use std::sync::Arc;
 
 use proto_wire::control::control_server::Control;
-use proto_wire::control::get_request::What;
 use proto_wire::control::{
-    BackupPart, BackupRequest, ConfirmBackupRequest, ConfirmBackupResponse, DiffRequest, DiffResponse, ExecuteRequest,
-    ExecuteResponse, ExplainRequest, ExplainResponse, GetRequest, GetResponse, PreviewSuspensionRequest,
-    PreviewSuspensionResponse, RefreshSourceRequest, RefreshSourceResponse, StatusRequest, StatusResponse,
+    BackupPart, BackupRequest, ConfirmBackupRequest, ConfirmBackupResponse, ExecuteRequest, ExecuteResponse,
+    PreviewSuspensionRequest, PreviewSuspensionResponse, RefreshSourceRequest, RefreshSourceResponse,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -25,7 +21,6 @@ use tonic::{Request, Response, Status};
 use super::SourceRefresher;
 use super::auth::{Action, Authenticator, Guarded};
 use super::read::read;
-use super::status::{DetailQueries, live_diff};
 use crate::api::invalid::invalid_field;
 use crate::backup::BackupWriter;
 use crate::identity::Identity;
@@ -37,15 +32,12 @@ use crate::storage::{BodyCache, LogReader};
 
 use execute::Commands;
 
-pub(crate) use diff::LiveDiffs;
 pub(super) use execute::validate;
 
 #[derive(Clone)]
 pub(crate) struct ControlService {
     auth: Authenticator,
-    diffs: LiveDiffs,
     log: LogReader,
-    details: DetailQueries,
     commands: Arc<Commands>,
     backups: BackupWriter,
     sources: SourceRefresher,
@@ -59,7 +51,6 @@ impl ControlService {
         status: Arc<StatusStore>,
         replicas: Replicas,
         leader: LeaderHandle,
-        (diffs, details): (LiveDiffs, DetailQueries),
         triggers: Arc<Triggers>,
     ) -> Self {
         Self {
@@ -69,51 +60,12 @@ impl ControlService {
             status: Arc::clone(&status),
             commands: Arc::new(Commands::new(Arc::clone(&identity), status, replicas.clone(), leader)),
             backups: BackupWriter::new(identity, bodies, replicas),
-            diffs,
-            details,
         }
     }
 }
 
 #[tonic::async_trait]
 impl Control for ControlService {
-    async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let caller = self.auth.require_at(&request, Action::Read, request.get_ref().min_applied_index).await?;
-        self.details.read(caller, move |views, caller| Ok(deprecated::status(views, caller, request.get_ref()))).await
-    }
-
-    type WatchStream = Guarded<StatusResponse>;
-
-    async fn watch(&self, request: Request<StatusRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let caller = self.auth.require(&request, Action::Read).await?;
-        let query = request.get_ref().clone();
-        self.details.follow(&caller, request.map(drop), query.min_applied_index, move |views, caller| {
-            vec![deprecated::status(views, caller, &query)]
-        })
-    }
-
-    async fn explain(&self, request: Request<ExplainRequest>) -> Result<Response<ExplainResponse>, Status> {
-        let caller = self.auth.require_at(&request, Action::Read, request.get_ref().min_applied_index).await?;
-        self.details.read(caller, move |views, caller| deprecated::explain(views, caller, request.get_ref())).await
-    }
-
-    async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        let action = match request.get_ref().what {
-            Some(What::Tokens(_) | What::Audit(_)) => Action::ReadFleet,
-            Some(What::Clusters(_) | What::Bundles(_) | What::Sources(_) | What::Replicas(_) | What::Rollouts(_))
-            | None => Action::Read,
-        };
-        let caller = self.auth.require_at(&request, action, request.get_ref().min_applied_index).await?;
-        self.details.read(caller, move |views, caller| deprecated::get(views, caller, request.get_ref())).await
-    }
-
-    async fn diff(&self, request: Request<DiffRequest>) -> Result<Response<DiffResponse>, Status> {
-        let caller = self.auth.require(&request, Action::Read).await?;
-        let DiffRequest { cluster, bundle } = request.into_inner();
-        let diff = live_diff::scoped(&self.diffs, &caller, cluster.clone(), bundle).await?;
-        diff.map(Response::new).ok_or_else(|| LiveDiffs::pending(&cluster))
-    }
-
     async fn execute(&self, request: Request<ExecuteRequest>) -> Result<Response<ExecuteResponse>, Status> {
         let caller = self.auth.identify(&request, actions::of(request.get_ref()), 0).await?;
         if request.get_ref().command.is_none() {

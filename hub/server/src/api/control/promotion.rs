@@ -3,7 +3,6 @@
 use hub_core::planner;
 use hub_core::state::command::{OperatorAction, RolloutAction};
 use hub_core::state::{Bundle, Fleet};
-use hub_desired::feature::Feature;
 use proto_wire::control::PromoteCommit;
 use tonic::Status;
 
@@ -17,7 +16,6 @@ pub(super) fn action(
     request: PromoteCommit,
 ) -> Result<OperatorAction, Status> {
     let PromoteCommit { bundle, commit, hotfix, wave, wave_name, goal: shown } = request;
-    fleet.require(Feature::Promotion).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
     if !(7..=64).contains(&commit.len()) || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(invalid_field(
             "commit",

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use hub_core::access::{NoTargets, SuspensionQuery, SuspensionTargets};
 use hub_core::state::command::{BulkSuspension, OperatorAction};
-use hub_desired::feature::Feature;
 use hub_desired::goal::Bits;
 use hub_desired::source::selector::Selector;
 use hub_views::status::StatusSource as _;
@@ -89,7 +88,6 @@ fn query(target: &SuspensionTarget, is_resume: bool) -> Result<SuspensionQuery<'
 
 fn select(caller: &Caller, query: &SuspensionQuery<'_>) -> Result<SuspensionTargets, Status> {
     let fleet = caller.state.fleet();
-    fleet.require(Feature::BulkSuspensions).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
     let is_known = |name: &str| {
         fleet.bundles().contains_key(name) && caller.visible().is_none_or(|one| one.has_bundle(fleet, name))
     };

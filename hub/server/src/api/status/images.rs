@@ -41,8 +41,6 @@ impl ImageQueries {
             _ => list_on_leader(&self.triggers, request),
         };
         let response = match answer {
-            // No policy is published until all replicas have this call.
-            Err(status) if status.code() == Code::Unimplemented => peer::ImagesResponse::default(),
             Err(status) if status.code() != Code::InvalidArgument => return Err(no_leader()),
             answer => answer?,
         };

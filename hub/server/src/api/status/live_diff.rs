@@ -1,43 +1,45 @@
-//! Serves `GetLiveDiff`.
+//! Serves `GetLiveDiff`: asks a cluster's spoke to compare a bundle's live objects with the desired state.
 
 use hub_views::status::preview::{self, Waiting};
-use proto_wire::control::object_diff::Kind;
-use proto_wire::{control, status as wire};
+use proto_model::live_diff::{Change, FieldDiff, ObjectDiff};
+use proto_model::query::{Answer, Question};
+use proto_wire::status as wire;
 use tonic::Status;
 
 use super::fleet_wire::count;
-use crate::api::LiveDiffs;
 use crate::api::auth::Caller;
+use crate::spokes::{QueryError, SpokeCaller};
 
-/// The diff within the caller's scope, as the message that replicas exchange and `Control` returns. `None` while it
-/// is pending.
-pub(in crate::api) async fn scoped(
-    diffs: &LiveDiffs,
-    caller: &Caller,
-    cluster: String,
-    bundle: String,
-) -> Result<Option<control::DiffResponse>, Status> {
-    let bundle = caller.deployed_bundle(&cluster, bundle)?;
-    let Some(mut response) = diffs.diff(&control::DiffRequest { cluster, bundle }).await? else { return Ok(None) };
-    if let Some(visible) = caller.visible() {
-        response.objects.iter_mut().for_each(|one| one.message = visible.mask(caller.state.fleet(), &one.message));
-    }
-    Ok(Some(response))
+#[derive(Clone)]
+pub(crate) struct LiveDiffs {
+    pub(crate) spokes: SpokeCaller,
 }
 
-pub(super) async fn get(
-    diffs: &LiveDiffs,
-    caller: &Caller,
-    request: wire::GetLiveDiffRequest,
-) -> Result<wire::GetLiveDiffResponse, Status> {
-    let bundle = super::names::lenient_bundles(caller, &[request.bundle]).0.pop().unwrap_or_default();
-    let waiting = preview::waiting(caller.state.fleet(), &bundle, &request.cluster);
-    match scoped(diffs, caller, request.cluster, bundle).await? {
-        Some(diff) => Ok(wire::GetLiveDiffResponse {
-            objects: diff.objects.into_iter().map(object).collect(),
-            in_sync: count(diff.same),
-            unchecked: count(diff.unseen),
-            variant: diff.variant,
+impl LiveDiffs {
+    pub(super) async fn get(
+        &self,
+        caller: &Caller,
+        request: wire::GetLiveDiffRequest,
+    ) -> Result<wire::GetLiveDiffResponse, Status> {
+        let fleet = caller.state.fleet();
+        let bundle = super::names::lenient_bundles(caller, &[request.bundle]).pop().unwrap_or_default();
+        let waiting = preview::waiting(fleet, &bundle, &request.cluster);
+        let bundle = caller.deployed_bundle(&request.cluster, bundle)?;
+        let answer = self.spokes.ask(&request.cluster, &bundle, Question::Diff).await?;
+        let diff = match &*answer {
+            Answer::Diff(diff) => diff,
+            Answer::DiffPending => return Ok(wire::GetLiveDiffResponse { pending: true, ..Default::default() }),
+            _ => return Err(QueryError::WrongAnswer.into()),
+        };
+        let mut objects = Vec::from_iter(diff.objects.iter().map(object));
+        if let Some(visible) = caller.visible() {
+            objects.iter_mut().for_each(|object| object.message = visible.mask(fleet, &object.message));
+        }
+        Ok(wire::GetLiveDiffResponse {
+            objects,
+            in_sync: count(diff.unchanged),
+            unchecked: count(diff.skipped),
+            variant: diff.variant.map(|digest| digest.to_string()).unwrap_or_default(),
             generation: diff.generation,
             pending: false,
             waiting: waiting.map(|Waiting { commit, is_queued, message }| wire::WaitingRelease {
@@ -45,24 +47,25 @@ pub(super) async fn get(
                 queued: is_queued,
                 message,
             }),
-        }),
-        None => Ok(wire::GetLiveDiffResponse { pending: true, ..Default::default() }),
+        })
     }
 }
 
-fn object(diff: control::ObjectDiff) -> wire::ObjectDiff {
-    let kind = match diff.kind() {
-        Kind::Missing => wire::ChangeKind::Added,
-        Kind::Unwanted => wire::ChangeKind::Removed,
-        Kind::Fields => wire::ChangeKind::Changed,
-        Kind::Unknown | Kind::Unspecified => wire::ChangeKind::Unspecified,
-    };
-    let field = |control::FieldDiff { pointer, live, bound }| wire::FieldDiff { pointer, live, desired: bound };
-    wire::ObjectDiff {
-        object: diff.object,
-        kind: kind.into(),
-        fields: diff.fields.into_iter().map(field).collect(),
-        fields_omitted: count(diff.fields_more),
-        message: diff.message,
+fn object(diff: &ObjectDiff) -> wire::ObjectDiff {
+    let mut object = wire::ObjectDiff { object: diff.object.to_string(), ..Default::default() };
+    match &diff.change {
+        Change::Missing => object.set_kind(wire::ChangeKind::Added),
+        Change::Unwanted => object.set_kind(wire::ChangeKind::Removed),
+        Change::Unknown(reason) => object.message.clone_from(reason),
+        Change::Fields { fields, more } => {
+            object.set_kind(wire::ChangeKind::Changed);
+            object.fields = fields.iter().cloned().map(field).collect();
+            object.fields_omitted = count(*more);
+        }
     }
+    object
+}
+
+fn field(FieldDiff { pointer, live, bound }: FieldDiff) -> wire::FieldDiff {
+    wire::FieldDiff { pointer, live, desired: bound }
 }

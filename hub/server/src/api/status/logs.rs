@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use hub_core::access::{Claims, authorize};
 use hub_core::state::command::{OperatorAction, OperatorRequest};
-use hub_desired::feature::Feature;
 use proto_model::printable;
 use proto_wire::status::{LogSource, StreamLogsRequest};
 use tokio::time::sleep;
@@ -47,9 +46,6 @@ impl LogQueries {
         let visible = caller.deployed_bundle(&request.cluster, request.bundle.clone())?;
         request.bundle = deployed_bundle(fleet, &request.cluster, &visible)?;
         caller.authorize(action(&request)).map_err(to_status)?;
-        if !fleet.supports(Feature::Logs) {
-            return Err(Status::failed_precondition(Feature::Logs.unsupported_message(fleet.level())));
-        }
         let mut log = Box::pin(self.spokes.open_log(request.clone())).await?;
         let first = log.next().await.ok_or(QueryError::WrongAnswer)??;
         let source = first.source.as_ref().ok_or(QueryError::WrongAnswer)?;

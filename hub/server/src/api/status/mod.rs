@@ -11,7 +11,7 @@ mod freezes;
 mod history;
 mod images;
 mod labels;
-pub(super) mod live_diff;
+mod live_diff;
 mod live_fields;
 mod live_plan;
 mod logs;
@@ -35,6 +35,7 @@ pub(crate) use details::DetailQueries;
 pub(crate) use fleet::FleetQueries;
 pub(crate) use history::HistoryQueries;
 pub(crate) use images::{ImageQueries, list_on_leader as list_images_on_leader};
+pub(crate) use live_diff::LiveDiffs;
 pub(crate) use live_plan::LivePlans;
 pub(crate) use logs::LogQueries;
 pub(crate) use objects::ObjectQueries;
@@ -48,7 +49,7 @@ pub(crate) struct StatusService {
     pub(crate) auth: Authenticator,
     pub(crate) fleet: FleetQueries,
     pub(crate) details: DetailQueries,
-    pub(crate) diffs: super::LiveDiffs,
+    pub(crate) diffs: LiveDiffs,
     pub(crate) rollouts: RolloutQueries,
     pub(crate) changes: ChangeQueries,
     pub(crate) history: HistoryQueries,
@@ -234,7 +235,7 @@ impl wire::status_service_server::StatusService for StatusService {
     }
 
     async fn get_live_diff(&self, request: Request<wire::GetLiveDiffRequest>) -> Reply<wire::GetLiveDiffResponse> {
-        live_diff::get(&self.diffs, &self.reader(&request).await?, request.into_inner()).await.map(Response::new)
+        self.diffs.get(&self.reader(&request).await?, request.into_inner()).await.map(Response::new)
     }
 
     async fn list_replicas(&self, request: Request<wire::ListReplicasRequest>) -> Reply<wire::ListReplicasResponse> {

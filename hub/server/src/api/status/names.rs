@@ -18,13 +18,11 @@ pub(super) fn bundles(fleet: &Fleet, visible: Option<&Visible>, names: &[String]
     names.iter().map(|name| resolve_bundle(known.iter().copied(), name).map(str::to_owned).map_err(to_status)).collect()
 }
 
-/// Like [`bundles`], but keeps unknown and ambiguous names as they are. The second list has only those.
-pub(in crate::api) fn lenient_bundles(caller: &Caller, names: &[String]) -> (Vec<String>, Vec<String>) {
+/// Like [`bundles`], but keeps unknown and ambiguous names as they are.
+pub(in crate::api) fn lenient_bundles(caller: &Caller, names: &[String]) -> Vec<String> {
     let known = known_bundles(caller.state.fleet(), caller.visible().as_ref(), names);
     let resolve = |name: &String| resolve_bundle(known.iter().copied(), name).unwrap_or(name).to_owned();
-    let full: Vec<String> = names.iter().map(resolve).collect();
-    let unknown = full.iter().filter(|name| !known.contains(&name.as_str())).cloned().collect();
-    (full, unknown)
+    names.iter().map(resolve).collect()
 }
 
 /// The bundles in the scope; none if there is no name to resolve.

@@ -38,10 +38,7 @@ impl ObjectQueries {
 
     pub(crate) async fn list(&self, request: &wire::ListObjectsRequest) -> Result<wire::ListObjectsResponse, Status> {
         let (scope, query) = page_query(request.clone())?;
-        let answer = match self.spokes.ask(&scope.cluster, &scope.bundle, Question::Objects(query)).await {
-            Err(QueryError::OldReplica(id)) => return self.spokes.replicas().forward_list(id, request).await,
-            answer => answer?,
-        };
+        let answer = self.spokes.ask(&scope.cluster, &scope.bundle, Question::Objects(query)).await?;
         let Answer::Objects(page) = &*answer else { return Err(QueryError::WrongAnswer.into()) };
         let last = page.objects.last().filter(|_| page.has_more);
         Ok(wire::ListObjectsResponse {

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::history::{self, Record};
-use hub_core::state::Fleet;
-use hub_core::state::command::Entry;
+use hub_core::history::Record;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
 use crate::limits;
+use crate::storage::state::State as Applied;
 
 /// Clones share one journal. Its lock is never held during I/O.
 #[derive(Clone)]
@@ -35,24 +34,24 @@ struct State {
 #[derive(Clone)]
 pub(super) struct Batch {
     /// The source of a baseline, if the stored history does not reach this state.
-    pub(super) from: Fleet,
-    pub(super) to: Fleet,
+    pub(super) from: Applied,
+    pub(super) to: Applied,
     pub(super) records: Vec<Arc<Record>>,
 }
 
 impl Journal {
-    pub(crate) fn new(fleet: &Fleet) -> Self {
-        let pending = Batch { from: fleet.clone(), to: fleet.clone(), records: Vec::new() };
+    pub(crate) fn new(applied: &Applied) -> Self {
+        let pending = Batch { from: applied.clone(), to: applied.clone(), records: Vec::new() };
         let state = Mutex::new(State { pending, written: None, awaited: 0, cluster_changes: 0 });
         Self(Arc::new(Shared { state, urged: Notify::new(), written: Condvar::new() }))
     }
 
-    /// Records an entry that was applied, with the resulting state.
-    pub(crate) fn record(&self, entry: &Entry, after: &Fleet) {
+    /// Adds the record of an entry that was applied, with the resulting state.
+    pub(crate) fn record(&self, record: Option<Record>, after: &Applied) {
         let mut state = self.0.state.lock();
         let State { pending, cluster_changes, .. } = &mut *state;
         let before = std::mem::replace(&mut pending.to, after.clone());
-        let Some(mut record) = history::derive(&before, entry, after) else { return };
+        let Some(mut record) = record else { return };
         // While the disk fails, flapping clusters must not push operators' actions out of the journal.
         if *cluster_changes >= limits::HISTORY_BATCH_CLUSTER_CHANGES_MAX {
             record.cluster_changes = Vec::new();

@@ -178,6 +178,7 @@ impl Store {
 
     /// Adds records from this replica's log. Returns whether they start a new span.
     pub(super) fn append(&self, Batch { from, to, records }: &Batch) -> Result<bool> {
+        let to = to.fleet();
         if to.revision() == 0 {
             return Ok(false);
         }
@@ -189,11 +190,11 @@ impl Store {
             // The empty state of a new hub has no time.
             let start_unix_millis = match from.revision() {
                 0 => records.first().map_or(to.at_unix_millis(), |record| record.at_unix_millis),
-                _ => from.at_unix_millis(),
+                _ => from.fleet().at_unix_millis(),
             };
             let (last, end_unix_millis) = (to.revision().max(first), to.at_unix_millis());
             let span = Span { epoch: to.epoch(), first, last, start_unix_millis, end_unix_millis };
-            let baseline = continued.is_none().then(|| history::seed(from));
+            let baseline = continued.is_none().then(|| history::seed(from.fleet()));
             tables.insert(span, baseline.as_ref(), records.iter().map(|record| &**record))?;
             Ok(baseline.is_some())
         })

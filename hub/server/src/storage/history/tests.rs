@@ -15,6 +15,7 @@ use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use tempfile::TempDir;
 
 use super::*;
+use crate::storage::state::State;
 
 const WEB: &str = "main/web";
 
@@ -34,7 +35,7 @@ impl Machine {
     }
 
     fn at(fleet: &Fleet) -> Self {
-        Self { fleet: fleet.clone(), journal: Journal::new(fleet) }
+        Self { fleet: fleet.clone(), journal: Journal::new(&State::Current(fleet.clone())) }
     }
 
     /// Returns the time of the entry.
@@ -42,8 +43,10 @@ impl Machine {
         let entry =
             Entry { parent: self.fleet.revision(), at_unix_millis: self.fleet.at_unix_millis() + 1_000, commands };
         let entry = self.fleet.decide(entry);
+        let before = self.fleet.clone();
         self.fleet.apply(&entry).unwrap();
-        self.journal.record(&entry, &self.fleet);
+        let record = hub_core::history::derive(&before, &entry, &self.fleet);
+        self.journal.record(record, &State::Current(self.fleet.clone()));
         entry.at_unix_millis
     }
 

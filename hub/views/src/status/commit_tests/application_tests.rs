@@ -453,7 +453,7 @@ fn revert_of_the_other_part_is_tested_before_the_dependent_goes_on() {
 }
 
 fn without_c() -> Hub {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.overrides.insert("c", "");
     hub.commit(1, "one").settle();
     hub
@@ -507,9 +507,9 @@ fn broken_sibling_holds_a_release_and_keeps_its_own_rollback() {
 
 #[test]
 fn upgrade_records_dependencies_without_a_rollout() {
-    let mut hub = Hub::at_level(10);
+    let mut hub = Hub::new();
     hub.with_db(Some([WEB, DB])).waves("", "", "").commit(3, "two").settle();
-    let before = hub.apply(Command::Level(hub_desired::feature::LEVEL)).fleet.bundles()[WEB].clone();
+    let before = hub.upgrade_from(include_bytes!("snapshots/level-10-dependency")).fleet.bundles()[WEB].clone();
     assert!(before.declaration.depends_on().is_empty());
     hub.publish(3);
     let after = &hub.fleet.bundles()[WEB];

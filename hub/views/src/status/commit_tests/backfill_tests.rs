@@ -8,7 +8,7 @@ const NEWCOMER: u32 = 2;
 
 /// `a` runs commit 2, `b` awaits approval for it, and `c` is not targeted.
 fn awaiting_approval() -> Hub {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.overrides.insert("c", "");
     hub.waves("", "", "").commit(1, "one").settle();
     hub.waves("", APPROVAL, "").commit(2, "two").settle();
@@ -67,18 +67,16 @@ fn backfill_from_before_a_change_of_values_is_ignored() {
 }
 
 #[test]
-fn nothing_is_requested_below_the_level_or_of_another_source() {
+fn nothing_is_requested_of_another_source() {
     let mut hub = awaiting_approval();
     join(&mut hub);
     assert_eq!(hub.fleet.backfill_requests("mai"), []);
-    hub.fleet.edit_for_test().level = hub_desired::feature::Feature::Guarantees.level() - 1;
-    assert_eq!(hub.fleet.backfill_requests("main"), []);
 }
 
 #[test]
 fn newcomer_does_not_get_the_earlier_content_of_a_peer_from_another_group() {
     for [before, now, other] in [["east1", "west2", "east2"], ["one/east", "two/west", "two/east"]] {
-        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        let mut hub = Hub::empty();
         hub.overrides.insert("c", "");
         hub.waves("", "", "").commit(1, before).settle();
         hub.overrides.extend([("b", now), ("c", now)]);
@@ -92,7 +90,7 @@ fn newcomer_does_not_get_the_earlier_content_of_a_peer_from_another_group() {
 #[test]
 fn newcomer_gets_an_unfinished_release_only_if_that_has_passed_its_wave() {
     for (tier, expected) in [("shop", "own2/c"), ("centre", "own1/c")] {
-        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        let mut hub = Hub::empty();
         hub.overrides.insert("c", "");
         hub.label("a", "tier", "shop").label("b", "tier", "centre").label("c", "tier", tier);
         hub.waves("", "", "").commit(1, "one").settle();

@@ -1,7 +1,6 @@
 //! Tests that the views follow the fields of a problem, whatever its sentence says.
 
 use hub_core::state::StoredFailure;
-use hub_desired::feature::{Feature, LEVEL};
 use proto_model::failure::Failure;
 use proto_model::{ProblemParts, ProblemReason};
 
@@ -47,8 +46,8 @@ fn statuses(hub: &Hub) -> Vec<String> {
 }
 
 /// The second wave crashes. Returns the statuses while it does, once it has failed, and after the rollback.
-fn crash_in_two_clusters(level: u32, problem_of: impl Fn(&str) -> ObjectProblem) -> (Hub, [Vec<String>; 3]) {
-    let mut hub = Hub::at_level(level);
+fn crash_in_two_clusters(problem_of: impl Fn(&str) -> ObjectProblem) -> (Hub, [Vec<String>; 3]) {
+    let mut hub = Hub::new();
     hub.on_failure("pause").commit(2, "bad").healthy("a").advance(1);
     for cluster in ["b", "c"] {
         hub.report_with(cluster, WEB, (Sync::Applied, Health::Degraded), |report| {
@@ -63,32 +62,30 @@ fn crash_in_two_clusters(level: u32, problem_of: impl Fn(&str) -> ObjectProblem)
 
 #[test]
 fn rewording_a_problem_changes_no_status() {
-    let (_, expected) = crash_in_two_clusters(LEVEL, |cluster| crash(cluster, None));
+    let (_, expected) = crash_in_two_clusters(|cluster| crash(cluster, None));
     assert!(expected[1][0].contains("CrashLoopBackOff: exit code 1 (b and 1 more)"), "{expected:#?}");
     for sentence in REWORDINGS {
-        assert_eq!(crash_in_two_clusters(LEVEL, |cluster| crash(cluster, Some(sentence))).1, expected, "{sentence}");
+        assert_eq!(crash_in_two_clusters(|cluster| crash(cluster, Some(sentence))).1, expected, "{sentence}");
     }
 }
 
 #[test]
 fn old_spoke_gives_the_same_statuses() {
     let old = |cluster: &str| proto_model::old_text::problem(ObjectProblem { parts: None, ..crash(cluster, None) });
-    assert_eq!(crash_in_two_clusters(LEVEL, old).1, crash_in_two_clusters(LEVEL, |cluster| crash(cluster, None)).1);
+    assert_eq!(crash_in_two_clusters(old).1, crash_in_two_clusters(|cluster| crash(cluster, None)).1);
 }
 
 #[test]
-fn cause_is_stored_as_fields_only_once_all_replicas_can_read_them() {
-    for (level, has_fields) in [(Feature::Decisions.level() - 1, false), (LEVEL, true)] {
-        let (hub, _) = crash_in_two_clusters(level, |cluster| crash(cluster, None));
-        let records = hub.fleet.bundles()[WEB].past.rollouts();
-        let failed = records.iter().find_map(|record| record.failed.first()).unwrap();
-        assert_eq!(matches!(failed.2, StoredFailure::Fields(_)), has_fields);
-        let problem = match failed.cause().into_owned() {
-            Failure::Reported { problem, .. } => problem,
-            _ => None,
-        };
-        let problem = problem.unwrap();
-        assert_eq!(problem.object, "Deployment.apps shop/web");
-        assert_eq!(Some(&problem.parts), crash("b", None).parts.as_deref());
-    }
+fn cause_is_stored_as_fields() {
+    let (hub, _) = crash_in_two_clusters(|cluster| crash(cluster, None));
+    let records = hub.fleet.bundles()[WEB].past.rollouts();
+    let failed = records.iter().find_map(|record| record.failed.first()).unwrap();
+    assert!(matches!(failed.2, StoredFailure::Fields(_)));
+    let problem = match failed.cause().into_owned() {
+        Failure::Reported { problem, .. } => problem,
+        _ => None,
+    };
+    let problem = problem.unwrap();
+    assert_eq!(problem.object, "Deployment.apps shop/web");
+    assert_eq!(Some(&problem.parts), crash("b", None).parts.as_deref());
 }

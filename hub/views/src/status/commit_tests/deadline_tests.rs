@@ -1,13 +1,11 @@
 //! Tests that flapping and crashing clusters fail in time, and that slow ones do not fail early.
 
-use hub_desired::feature::LEVEL;
-
 use super::*;
 
 impl Hub {
     /// The canary has just been assigned commit 2. The deadline is 15 minutes.
     fn updating(soak: &str, policy: &str) -> Self {
-        let mut hub = Self::at_level(LEVEL);
+        let mut hub = Self::new();
         hub.waves(&format!(r#", "soak": "{soak}""#), "", policy).commit(2, "two");
         hub
     }
@@ -73,7 +71,7 @@ fn crashing_update_fails_after_the_grace_period_even_if_it_flaps() {
 
 #[test]
 fn first_installation_may_crash_until_the_deadline() {
-    let mut hub = Hub::empty(LEVEL);
+    let mut hub = Hub::empty();
     assert!(!hub.waves("", "", "").commit(1, "one").crash(false).advance(7).has_failed());
     assert!(!hub.commit(2, "two").crash(false).advance(14).has_failed());
     assert!(hub.advance(1).has_failed());
@@ -94,10 +92,11 @@ fn other_troubles_have_until_the_deadline() {
 }
 
 #[test]
-fn running_rollout_gets_the_new_rules_with_the_level() {
-    let mut hub = Hub::at_level(8);
-    assert!(!hub.waves(SOAK, "", "").commit(2, "two").crash(true).advance(5).has_failed());
-    assert!(hub.apply(Command::Level(LEVEL)).crash(true).advance(2).has_failed());
+fn running_rollout_gets_the_new_rules_with_the_upgrade() {
+    let mut hub = Hub::new();
+    hub.waves(SOAK, "", "").commit(2, "two").crash(true).advance(5);
+    assert!(!hub.upgrade_from(include_bytes!("snapshots/level-8-crashing")).has_failed());
+    assert!(hub.crash(true).advance(2).has_failed());
 }
 
 #[test]

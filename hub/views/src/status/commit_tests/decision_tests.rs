@@ -132,7 +132,7 @@ fn restore_without_b(hub: &mut Hub) -> &mut Hub {
 /// `c` joins the running canary wave. The previous stage has no cluster, so it proves nothing after the restore.
 fn join_a_restored_stage(hub: &mut Hub) -> &mut Hub {
     let first_wave = r#"{"selector": {"matchExpressions": [{"key": "name", "operator": "NotIn", "values": ["b"]}]}"#;
-    *hub = Hub::empty(hub_desired::feature::LEVEL);
+    *hub = Hub::empty();
     hub.overrides.insert("c", "");
     hub.commit(1, "one").settle();
     hub.policy = format!(r#"{{"waves": [{first_wave}, "maxConcurrent": 2{SOAK}}}, {{}}]}}"#);
@@ -219,7 +219,7 @@ fn reach_b(hub: &mut Hub) -> &mut Hub {
 }
 
 fn roll_back_to_what_failed_in_a(hub: &mut Hub) -> &mut Hub {
-    *hub = Hub::empty(hub_desired::feature::LEVEL);
+    *hub = Hub::empty();
     release(hub.waves("", "", r#", "failureBudget": 1"#)).degrade("a").healthy("b").healthy("c");
     hub.commit(4, "three").settle().roll_back().settle()
 }
@@ -398,7 +398,7 @@ fn a_finished_removal_needs_no_approval_in_a_cluster_that_changes_waves() {
 
 #[test]
 fn a_first_installation_names_the_slot_that_a_transfer_keeps() {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.overrides.insert("c", "");
     hub.policy = r#"{"waves": [{"maxConcurrent": 1}]}"#.into();
     hub.commit(1, "one").settle();

@@ -58,7 +58,7 @@ fn announcement_follows_the_policy_and_the_state() {
 
 #[test]
 fn first_release_has_nothing_to_roll_back_to() {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     assert!(hub.fail_canary("rollback").announcement().contains("stops the rollout in 15m"));
     assert_eq!(hub.advance(15).web_summary().state, RolloutState::Failed);
 }

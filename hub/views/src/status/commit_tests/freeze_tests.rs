@@ -86,7 +86,7 @@ fn earlier_waves_keep_getting_commits_and_no_fallback_passes() {
 #[test]
 fn first_installation_waits_for_its_window_or_the_freeze() {
     for window in [WINDOW, ""] {
-        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        let mut hub = Hub::empty();
         hub.overrides.insert("c", "");
         hub.commit(1, "one").settle().overrides.clear();
         if window.is_empty() {
@@ -167,7 +167,6 @@ fn expedite_covers_one_release_and_only_the_current_freezes() {
 #[test]
 fn invalid_freeze_is_a_defect_and_keeps_the_last_valid_one() {
     let last = parse(SALE, None).catalog;
-    assert_eq!(last.features_above(8), [hub_desired::feature::Feature::Freezes]);
     let typos = [
         ("until", "untill"),
         ("00Z", "00"),

@@ -33,13 +33,13 @@ fn approval_of_an_empty_wave_is_given_in_the_next_and_recorded() {
     hub.policy = r#"{"waves": [{"selector": {"matchLabels": {"name": "x"}}, "approval": "required"}, {}]}"#.into();
     assert!(hub.commit(2, "two").assigns(["one"; 3]));
     assert!(hub.act(RolloutAction::Approve { wave: 1 }).assigns(["two"; 3]));
-    assert!(hub.fleet.rollout_records(WEB, &hub.fleet.bundles()[WEB])[0].waves[0].approved.is_some());
+    assert!(hub.fleet.rollout_records(&hub.fleet.bundles()[WEB])[0].waves[0].approved.is_some());
 }
 
 #[test]
 fn upgrade_brings_a_running_rollout_under_the_approval() {
-    let mut hub = Hub::at_level(9);
-    hub.waves(APPROVAL, "", "").commit(2, "two").apply(Command::Level(10));
+    let mut hub = Hub::new();
+    hub.waves(APPROVAL, "", "").commit(2, "two").upgrade_from(include_bytes!("snapshots/level-9-approval"));
     assert!(hub.act(RolloutAction::Skip { cluster: "a".into() }).assigns(["one"; 3]));
 }
 
@@ -56,7 +56,7 @@ fn take_chooses_among_the_clusters_that_change() {
 #[test]
 fn new_cluster_needs_no_approval_and_gets_no_unapproved_variable() {
     for (head, state) in [("one", RolloutState::Succeeded), ("one/tag", RolloutState::AwaitingApproval)] {
-        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        let mut hub = Hub::empty();
         change_only(&mut hub, &["c"], "").commit(1, "one").settle().overrides.clear();
         assert!(hub.waves(APPROVAL, "", "").commit(2, head).settle().assigns(["one"; 3]));
         assert_eq!(summary(&hub).state, state);
@@ -175,7 +175,7 @@ fn wait_fails_for_a_commit_that_was_reverted_before_it_arrived() {
 #[test]
 fn rollback_names_the_cluster_in_which_its_target_failed() {
     // It has no earlier release to return to.
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.waves("", "", r#", "failureBudget": 1"#).commit(1, "one").healthy("a").healthy("b").degrade("c");
     hub.commit(2, "two").settle();
     let bundle = &hub.fleet.bundles()[WEB];
@@ -223,7 +223,7 @@ fn summary_names_a_wait_for_windows() {
 #[test]
 fn restored_hub_names_no_commit_for_content_that_it_has_never_seen() {
     for lost in ["one/other", "one"] {
-        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        let mut hub = Hub::empty();
         let backup = hub.commit(1, "one/first").settle().fleet.clone();
         hub.commit(2, lost).settle().restore(backup, &CLUSTERS);
         let shown = |hub: &Hub| {

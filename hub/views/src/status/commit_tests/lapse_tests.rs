@@ -58,7 +58,7 @@ impl Hub {
 }
 
 pub(super) fn approve_while_staging_fails(hub: &mut Hub) -> &mut Hub {
-    *hub = Hub::empty(hub_desired::feature::LEVEL);
+    *hub = Hub::empty();
     hub.commit_to_stages(1, "one").settle().act(APPROVE_REST).settle();
     hub.commit_to_stages(2, "two").settle().staging_is(Health::Degraded).act(APPROVE_REST).advance(60)
 }
@@ -100,7 +100,7 @@ fn hub_guesses_that_a_fix_has_broken_again_only_for_an_old_spoke() {
         (REPAIR_RULES, Verdict::NoEvidence, "two"),
         (REPAIR_RULES, Verdict::Failing, "one"),
     ] {
-        let hub = &mut Hub::empty(hub_desired::feature::LEVEL);
+        let hub = &mut Hub::empty();
         hub.fleet.edit_for_test().clusters.get_mut("a").unwrap().apply_rules = Some(rules);
         hub.commit_to_stages(1, "one").settle().act(APPROVE_REST).settle().commit_to_stages(2, "two").settle();
         hub.report_with("a", STAGING, (Sync::Applied, Health::Degraded), |report| {

@@ -232,7 +232,7 @@ fn failed_rollout_suggests_a_retry_once_its_clusters_have_recovered() {
 
 #[test]
 fn cluster_with_nothing_to_return_to_does_not_count_as_rolled_back() {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.overrides.insert("c", "");
     hub.waves("", "", "").commit(1, "one/a").settle().overrides.insert("c", "other/b");
     hub.commit(2, "two/b").settle().roll_back().settle();

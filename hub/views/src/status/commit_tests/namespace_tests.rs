@@ -19,7 +19,7 @@ fn only_a_namespaced_resource_is_deleted_when_its_namespace_changes() {
         let crd = Arc::new(Crd::of(Digest::default(), &manifest));
         operator.crds = operator.objects.keys().map(|identity| (identity.clone(), Arc::clone(&crd))).collect();
 
-        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        let mut hub = Hub::empty();
         hub.content("operator", &[]).identities = Some(operator);
         for namespace in ["old", "new"] {
             hub.content(namespace, &[]).identities = Some(only("example.com/v1", "Issuer", namespace, "main"));

@@ -2,7 +2,6 @@
 
 use hub_core::state::command::Entry;
 use hub_core::state::notifications::{Notify, Subject};
-use hub_desired::feature::Feature;
 
 use super::*;
 use crate::limits;
@@ -248,16 +247,14 @@ fn no_superseded_commit_stays_pending() {
 }
 
 #[test]
-fn nothing_is_queued_below_the_level_twice_or_after_a_recovery() {
-    let (mut hub, subscriptions) = (Hub::at_level(4), subscriptions(""));
-    assert_eq!(hub.next_scan(&subscriptions), None);
-    hub.apply(Command::Level(Feature::Notifications.level())).commit(2, "two");
+fn nothing_is_queued_twice_or_after_a_recovery() {
+    let (mut hub, subscriptions) = (Hub::new(), subscriptions(""));
+    hub.commit(2, "two");
     let command = Command::Notify(hub.next_scan(&subscriptions).unwrap());
     let accepts = |fleet: &mut Fleet| {
         fleet.apply(&Entry { parent: fleet.revision(), at_unix_millis: 0, commands: vec![command.clone()] }).is_ok()
     };
     assert!(accepts(&mut hub.fleet) && !accepts(&mut hub.fleet));
-    assert!(!accepts(&mut Fleet::new("h")));
     assert_eq!(hub.fleet.notifications().queues["chat"].len(), 1);
     hub.fleet = hub.fleet.recovered(hub.unix_millis);
     assert!(hub.fleet.notifications().is_unused() && hub.next_scan(&subscriptions).is_none());

@@ -69,9 +69,3 @@ fn clusters_that_have_all_gone_back_to_observing_follow_git_but_keep_no_aborted_
     observe(&mut hub, "a", false);
     assert!(hub.settle().assigns(["one"; 3]));
 }
-
-#[test]
-fn observe_mode_is_not_stored_while_a_replica_could_not_read_it() {
-    let hub = Hub::at_level(8);
-    assert_eq!(hub.fleet.mode_of_spoke("a", hub.fleet.clusters()["a"].session_id(), true), None);
-}

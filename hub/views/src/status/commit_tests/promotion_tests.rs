@@ -48,7 +48,7 @@ impl Pipeline {
             let goal = vec![(content(name, 1), [cluster].into())];
             head.bundles.insert(name.to_owned(), DesiredBundle { goal, stage: Some(role), ..Default::default() });
         }
-        let mut pipeline = Self { hub: Hub::empty(hub_desired::feature::LEVEL), head };
+        let mut pipeline = Self { hub: Hub::empty(), head };
         pipeline.publish(1).runs([1, 0, 0]).pass(0).runs([1, 1, 1]);
         for (name, policy) in [DEV, STAGING, PROD].into_iter().zip(policies) {
             pipeline.git(name).policy = Some(Arc::new(serde_json::from_str(policy).unwrap()));

@@ -92,7 +92,7 @@ fn an_outdated_hub_holds_every_deployment_and_names_recover() {
 
 #[test]
 fn a_cluster_that_came_later_leaves_a_success_alone() {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.overrides.insert("c", "");
     hub.commit(1, "one").settle().overrides.clear();
     assert_eq!((hub.publish(2).status(1).state, hub.status(2).state), (Succeeded, InProgress));
@@ -102,7 +102,7 @@ fn a_cluster_that_came_later_leaves_a_success_alone() {
 
 #[test]
 fn a_cluster_that_joins_during_a_pin_leaves_a_superseded_commit_alone() {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.overrides.insert("c", "");
     hub.waves("", "", "").commit(1, "one").settle().commit(2, "two").commit(3, "three").settle();
     hub.commit(4, "four").settle().roll_back().settle().overrides.clear();
@@ -115,7 +115,7 @@ fn a_rollback_undoes_the_release_that_the_clusters_ran() {
     hub.waves("", "", "").commit(2, "two").settle().commit(3, "three").settle();
     assert!(hub.waves(APPROVAL, "", "").commit(4, "four").roll_back().settle().assigns(["two"; 3]));
     let bundle = &hub.fleet.bundles()[WEB];
-    let records = hub.fleet.rollout_records(WEB, bundle);
+    let records = hub.fleet.rollout_records(bundle);
     let undone = Vec::from_iter((0..records.len()).map(|at| undone_by(bundle, &records, at)));
     assert_eq!(undone, [None, Some(4), Some(4), None]);
 }
@@ -173,8 +173,8 @@ fn results_are_kept_only_as_long_as_their_heads() {
 }
 
 /// Commit 2 is superseded, and commit 4 rolled back and unpinned.
-fn steered(level: u32) -> Hub {
-    let mut hub = Hub::at_level(level);
+fn steered() -> Hub {
+    let mut hub = Hub::new();
     hub.waves("", SOAK, "").commit(2, "two").settle().commit(3, "three").act(RolloutAction::Supersede);
     hub.settle().advance(10).commit(4, "four").settle().advance(10).roll_back().settle().act(RolloutAction::Unpin);
     hub
@@ -184,23 +184,19 @@ fn steered(level: u32) -> Hub {
 fn no_status_depends_on_the_audit_log() {
     let views = |hub: &Hub| {
         let statuses = [1, 2, 3, 4].map(|commit| hub.status(commit));
-        (
-            statuses,
-            rollout_summaries(&hub.fleet, &hub.replica),
-            hub.fleet.rollout_records(WEB, &hub.fleet.bundles()[WEB]),
-        )
+        (statuses, rollout_summaries(&hub.fleet, &hub.replica), hub.fleet.rollout_records(&hub.fleet.bundles()[WEB]))
     };
-    for level in [11, hub_desired::feature::LEVEL] {
-        let mut hub = steered(level);
+    for is_upgraded in [true, false] {
+        let mut hub = steered();
+        if is_upgraded {
+            hub.upgrade_from(include_bytes!("snapshots/level-11-steered"));
+        }
         let before = views(&hub);
         assert_eq!(before.0.each_ref().map(|status| status.state), [Succeeded, Succeeded, Succeeded, Failed]);
         assert!(before.0[3].message.contains("rolled back by ann: why"), "{before:?}");
         assert!(before.2.iter().any(|record| matches!(record.ending(), Some(Ending::Superseded(Some(_))))));
-        if level == 11 {
-            hub.apply(Command::Level(hub_desired::feature::LEVEL));
-        }
         hub.fleet.edit_for_test().audit.clear();
-        assert_eq!(views(&hub), before, "from level {level}");
+        assert_eq!(views(&hub), before, "upgraded: {is_upgraded}");
     }
 }
 

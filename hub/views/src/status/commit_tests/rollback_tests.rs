@@ -1,13 +1,11 @@
 //! Tests that rollbacks restore content and variables, and that the views say what each cluster has.
 
-use hub_desired::feature::LEVEL;
-
 use super::*;
 
 impl Hub {
     /// Commit 1 has completed a rollout of `one/1.0`.
     fn with_tag() -> Self {
-        let mut hub = Self::at_level(LEVEL);
+        let mut hub = Self::new();
         hub.on_failure("pause").commit(1, "one/1.0").settle();
         hub
     }
@@ -130,7 +128,7 @@ fn rollback_returns_the_bundle_to_a_cluster_that_the_release_removed_it_from() {
 #[test]
 fn cluster_that_joined_later_follows_its_peers_or_is_named() {
     for (own, restored) in [("one/1.1", "one/1.0"), ("one/own", "one/own")] {
-        let mut hub = Hub::empty(LEVEL);
+        let mut hub = Hub::empty();
         hub.overrides.insert("c", "");
         hub.on_failure("pause").commit(1, "one/1.0").settle().commit(2, "one/1.1").settle();
         hub.overrides.insert("c", own);
@@ -176,13 +174,13 @@ fn hold_suggests_a_rollback_only_if_there_is_a_release_to_return_to() {
         let number = hub.fleet.clusters()["b"].number;
         cluster_view::describe_hold(&hub.fleet, &hub.replica, WEB, number).unwrap()
     };
-    let (first, later) = (advice(&mut Hub::empty(LEVEL)), advice(&mut Hub::new()));
+    let (first, later) = (advice(&mut Hub::empty()), advice(&mut Hub::new()));
     assert!(first.contains("push a fix (") && later.contains("push a fix or run `drover rollback"), "{first}\n{later}");
 }
 
 #[test]
 fn failed_first_release_is_not_called_rolled_back() {
-    let mut hub = Hub::empty(LEVEL);
+    let mut hub = Hub::empty();
     hub.on_failure("rollback").commit(1, "bad").degrade("a");
     hub.assert_state(
         RolloutState::Failed,
@@ -194,7 +192,7 @@ fn failed_first_release_is_not_called_rolled_back() {
 
 #[test]
 fn cluster_returns_to_a_first_release_that_was_still_soaking_without_proving_it() {
-    let mut hub = Hub::empty(LEVEL);
+    let mut hub = Hub::empty();
     hub.waves(SOAK, "", r#", "onFailure": "rollback""#).commit(1, "one").healthy("a");
     hub.commit(2, "bad").degrade("a").settle().assert_runs(["one", "", ""]);
     hub.assert_state(RolloutState::RolledBack, "bad image (a); rolled back");
@@ -205,20 +203,24 @@ fn cluster_returns_to_a_first_release_that_was_still_soaking_without_proving_it(
 
 #[test]
 fn older_release_is_restored_only_if_its_variables_are_known() {
-    let mut hub = Hub::at_level(8);
+    let mut hub = Hub::new();
     hub.on_failure("pause").commit(2, "one/1.1").settle().commit(3, "one/1.2").settle().commit(4, "one/1.3").settle();
-    assert!(hub.target("").is_ok() && hub.target(&id(2)).unwrap_err().contains("without its variables"));
     let assigned = hub.fleet.bundles()[WEB].assigned().clone();
-    hub.apply(Command::Level(LEVEL));
+    hub.upgrade_from(include_bytes!("snapshots/level-8-variables"));
     assert_eq!((hub.fleet.bundles()[WEB].assigned(), &*hub.commits()), (&assigned, "444"));
     assert!(hub.target(&id(2)).unwrap_err().contains("without its variables"));
     assert_eq!(hub.target(&id(3)), hub.target(""));
     hub.roll_back().settle().roll_back().settle().assert_runs(["one/1.2"; 3]);
     assert_eq!(hub.commits(), "333");
 
-    let mut hub = Hub::at_level(8);
+    let mut hub = Hub::new();
     hub.on_failure("pause").commit(2, "two").settle().commit(3, "three").settle().commit(4, "four").settle();
-    hub.apply(Command::Level(LEVEL)).commit(5, "five").settle().roll_back_to(2).settle().assert_runs(["two"; 3]);
+    hub.upgrade_from(include_bytes!("snapshots/level-8-releases"))
+        .commit(5, "five")
+        .settle()
+        .roll_back_to(2)
+        .settle()
+        .assert_runs(["two"; 3]);
     let number = hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().number;
     hub.roll_back_to(2).roll_back();
     assert_eq!((hub.fleet.bundles()[WEB].rollout.as_ref().unwrap().number, &*hub.commits()), (number, "222"));
@@ -227,10 +229,9 @@ fn older_release_is_restored_only_if_its_variables_are_known() {
 
 #[test]
 fn pin_of_an_older_release_survives_the_upgrade() {
-    let mut hub = Hub::at_level(8);
+    let mut hub = Hub::new();
     hub.on_failure("pause").commit(2, "one/1.1").settle().commit(3, "one/1.2").settle().roll_back().settle();
-    assert!(hub.target("").is_err(), "it would deploy 1.2 again");
-    hub.apply(Command::Level(LEVEL)).roll_back().settle().assert_runs(["one/1.1"; 3]);
+    hub.upgrade_from(include_bytes!("snapshots/level-8-pinned")).roll_back().settle().assert_runs(["one/1.1"; 3]);
     hub.assert_state(RolloutState::RolledBack, "by ann");
     hub.act(RolloutAction::Unpin).commit(4, "one/1.3").degrade("a").roll_back().settle().assert_runs(["one/1.1"; 3]);
 }
@@ -263,7 +264,7 @@ fn suspended_cluster_that_keeps_the_bad_release_has_a_hold_and_is_not_ready() {
 #[test]
 fn new_cluster_waits_for_its_wave_if_its_peers_ran_different_variants() {
     for (peer, fallback) in [("one", "one"), ("other", "")] {
-        let mut hub = Hub::empty(LEVEL);
+        let mut hub = Hub::empty();
         hub.overrides.extend([("b", peer), ("c", "")]);
         hub.on_failure("pause").commit(1, "one").settle().overrides.clear();
         hub.commit(2, "two").assert_runs(["two", peer, fallback]);
@@ -280,7 +281,7 @@ fn summary_names_the_hold_of_a_healthy_cluster_that_is_behind() {
 #[test]
 fn commit_stays_rolled_back_if_a_cluster_joined_before_the_rollback() {
     let rolled_back = || {
-        let mut hub = Hub::empty(LEVEL);
+        let mut hub = Hub::empty();
         hub.overrides.insert("c", "");
         hub.on_failure("pause").commit(1, "one").settle().commit(2, "two").settle();
         hub.overrides.clear();

@@ -83,7 +83,7 @@ fn each_cluster_returns_to_the_newest_release_that_was_cleared_for_it() {
 #[test]
 fn a_cluster_that_has_joined_a_wave_since_returns_to_the_release_that_passed_that_wave() {
     for (env, expected) in [("shop", "two"), ("dc", "one")] {
-        let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+        let mut hub = Hub::empty();
         let shops = r#"{"name": "shops", "selector": {"matchLabels": {"env": "shop"}}}"#;
         hub.overrides.insert("c", "");
         hub.label("a", "env", "shop").label("c", "env", env).commit(1, "one").settle();
@@ -176,18 +176,12 @@ fn another_rendering_lifts_no_withdrawal_and_no_pause() {
         |hub| hub.roll_back().settle().act(RolloutAction::Unpin),
     ];
     for (index, stop) in stops.into_iter().enumerate() {
-        // Level 11 stands for a hub whose other replicas are not upgraded yet.
-        for level in [11, hub_desired::feature::LEVEL] {
-            let mut hub = Hub::at_level(level);
-            let before =
-                stop(hub.waves(SOAK, "", "").commit(2, "two").healthy("a")).fleet.bundles()[WEB].assigned().clone();
-            hub.render_again(2, "two-b").render_again(3, "two-c").advance(11);
-            assert_eq!(hub.fleet.bundles()[WEB].assigned(), &before, "case {index} at level {level}");
-            assert!(
-                hub.commit(4, "fix").settle().advance(11).settle().assigns(["fix"; 3]),
-                "case {index} at level {level}"
-            );
-        }
+        let mut hub = Hub::new();
+        let before =
+            stop(hub.waves(SOAK, "", "").commit(2, "two").healthy("a")).fleet.bundles()[WEB].assigned().clone();
+        hub.render_again(2, "two-b").render_again(3, "two-c").advance(11);
+        assert_eq!(hub.fleet.bundles()[WEB].assigned(), &before, "case {index}");
+        assert!(hub.commit(4, "fix").settle().advance(11).settle().assigns(["fix"; 3]), "case {index}");
     }
 }
 
@@ -285,7 +279,7 @@ fn a_returning_cluster_gets_no_unfinished_release_that_git_has_reverted() {
 /// A known fault, listed in docs/known-faults.md: the new cluster should wait, or get what the others run.
 #[test]
 fn known_fault_cluster_that_joins_a_restored_hub_before_any_report_gets_the_backups_release() {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.overrides.insert("c", "");
     let backup = hub.waves("", "", "").commit(1, "one").settle().fleet.clone();
     hub.commit(2, "two").settle().restore(backup, &["c"]).operate(OperatorAction::ResumeHub);

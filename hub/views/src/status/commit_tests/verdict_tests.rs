@@ -89,19 +89,6 @@ fn power_cut_pauses_the_soak() {
 }
 
 #[test]
-fn power_cut_during_the_update_renews_the_deadline_once_at_level_10() {
-    let mut hub = Hub::at_level(10);
-    soak(&mut hub).judge("a", Verdict::Pending);
-    for (minutes, expected) in [(13, AT_CANARY), (2, ["one"; 3])] {
-        hub.offline(&["a"]).advance(minutes / 2).offline(&[]);
-        hub.report_with("a", WEB, (Sync::Applied, Health::Unknown), |report| {
-            report.release.verdict = Some(Verdict::Pending)
-        });
-        assert!(hub.judge("a", Verdict::Pending).advance(minutes).assigns(expected));
-    }
-}
-
-#[test]
 fn rollback_keeps_what_may_be_another_bundles_or_exceeds_the_fleets_limit() {
     for is_taken_over in [true, false] {
         let mut hub = Hub::new();

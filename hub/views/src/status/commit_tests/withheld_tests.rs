@@ -43,7 +43,7 @@ fn rollback_skips_the_revision_in_which_a_value_went_missing() {
 
 #[test]
 fn first_values_add_no_revision_and_a_rollback_lends_none() {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.overrides.extend([("b", "withheld"), ("c", "withheld")]);
     hub.on_failure("pause").commit(1, "one/a").settle();
     hub.overrides.insert("b", "one/b");
@@ -69,7 +69,7 @@ fn rollback_restores_what_a_cluster_kept_while_it_lacked_a_value() {
 
 #[test]
 fn cluster_that_a_rollback_left_out_says_so() {
-    let mut hub = Hub::empty(hub_desired::feature::LEVEL);
+    let mut hub = Hub::empty();
     hub.overrides.insert("c", "withheld");
     hub.on_failure("pause").commit(1, "one").settle();
     hub.overrides.insert("c", "own");

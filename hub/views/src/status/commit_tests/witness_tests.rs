@@ -87,15 +87,11 @@ fn another_group_of_the_wave_is_a_witness() {
 
 #[test]
 fn pilot_that_is_labelled_before_the_next_wave_has_updated_a_cluster_goes_first() {
-    let level = hub_desired::feature::LEVEL;
-    // Older replicas cannot take a rollout back to an earlier wave.
-    for (level, expected) in [(level, ["two", "two", "one"]), (level - 1, ["two"; 3])] {
-        let mut hub = Hub::at_level(level);
-        let pilot = format!(r#"{{"name": "pilot", "selector": {{"matchLabels": {{"pilot": "yes"}}}}{SOAK}}}"#);
-        hub.policy = format!(r#"{{"waves": [{CANARY}}}, {pilot}, {{"name": "rest"{APPROVAL}}}]}}"#);
-        hub.commit(2, "two").settle().label("b", "pilot", "yes").publish(3);
-        assert!(hub.act(RolloutAction::Approve { wave: 2 }).settle().assigns(expected), "level {level}");
-        assert!(hub.advance(10).settle().assigns(["two"; 3]));
-        assert_eq!(hub.status(2).state, Succeeded);
-    }
+    let mut hub = Hub::new();
+    let pilot = format!(r#"{{"name": "pilot", "selector": {{"matchLabels": {{"pilot": "yes"}}}}{SOAK}}}"#);
+    hub.policy = format!(r#"{{"waves": [{CANARY}}}, {pilot}, {{"name": "rest"{APPROVAL}}}]}}"#);
+    hub.commit(2, "two").settle().label("b", "pilot", "yes").publish(3);
+    assert!(hub.act(RolloutAction::Approve { wave: 2 }).settle().assigns(["two", "two", "one"]));
+    assert!(hub.advance(10).settle().assigns(["two"; 3]));
+    assert_eq!(hub.status(2).state, Succeeded);
 }

@@ -94,7 +94,7 @@ impl<'a> FleetChanges<'a> {
     }
 
     fn compare_clusters(&mut self, before: &Fleet, fleet: &Fleet) {
-        if (before.epoch(), before.level(), before.recovery()) != (fleet.epoch(), fleet.level(), fleet.recovery())
+        if (before.epoch(), before.recovery()) != (fleet.epoch(), fleet.recovery())
             || before.permitted_policies() != fleet.permitted_policies()
         {
             self.clusters.extend(fleet.names().keys().copied());

@@ -29,7 +29,7 @@ pub(super) struct VersionTable {
     /// Clusters with an incomplete version.
     pub(super) incomplete: RoaringBitmap,
     /// The state that the rows describe, with the fleet's level and epoch.
-    seen: (Arc<Bundle>, u32, u64),
+    seen: (Arc<Bundle>, u64),
     /// Clusters whose row lacked a body.
     missing: RoaringBitmap,
     distinct: BTreeSet<Arc<Version>>,
@@ -46,17 +46,15 @@ struct Update<'a> {
 
 impl VersionTable {
     pub(super) fn update(&mut self, fleet: &Fleet, bundle: &Arc<Bundle>, bodies: &dyn Bodies) {
-        if (self.seen.1, self.seen.2) != (fleet.level(), fleet.epoch())
-            || self.seen.0.past.charts() != bundle.past.charts()
-        {
+        if self.seen.1 != fleet.epoch() || self.seen.0.past.charts() != bundle.past.charts() {
             *self = Self::default();
         }
-        let (old, ..) = mem::replace(&mut self.seen, (Arc::clone(bundle), fleet.level(), fleet.epoch()));
+        let (old, ..) = mem::replace(&mut self.seen, (Arc::clone(bundle), fleet.epoch()));
         let mut stale = mem::take(&mut self.missing);
         if !Arc::ptr_eq(&old, bundle) {
-            let applied = fleet.applied_clusters(bundle);
-            self.confirmed = &*applied - &bundle.reports.drifted().0;
-            stale |= (&*fleet.applied_clusters(&old) ^ &*applied)
+            let applied = bundle.assignments.applied().current();
+            self.confirmed = applied - &bundle.reports.drifted().0;
+            stale |= (old.assignments.applied().current() ^ applied)
                 | (&old.reports.installed().0 ^ &bundle.reports.installed().0);
             stale |= old.assignments.applied().changed_clusters(bundle.assignments.applied());
             stale.extend(old.assigned().changed_keys(bundle.assigned()));

@@ -5,7 +5,6 @@ use hub_core::leader::proposals::ProposalQueue;
 use hub_core::planner::guard::Facts;
 use hub_core::publish::{self, DesiredBundle, Head};
 use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest};
-use hub_desired::feature::LEVEL;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
 use hub_desired::source::catalog::Guard;
@@ -34,11 +33,11 @@ struct World {
 
 impl World {
     /// Clusters `a` and `b` have applied `web:1`.
-    fn new(level: u32) -> Self {
-        Self::with_chart(level, "")
+    fn new() -> Self {
+        Self::with_chart("")
     }
 
-    fn with_chart(level: u32, chart: &str) -> Self {
+    fn with_chart(chart: &str) -> Self {
         let mut world = Self {
             fleet: Fleet::new("h"),
             queue: ProposalQueue::new(),
@@ -55,7 +54,6 @@ impl World {
         let declared = ["a", "b"].map(|name| (name.to_owned(), BTreeMap::new()));
         world.queue.push(publish::declare(&world.fleet, "main", &declared.into()).unwrap());
         world.run();
-        world.apply(Command::Level(level));
         world.release_chart(1, "c1", chart);
         assert_eq!(world.shown(), "");
         ["a", "b"].into_iter().for_each(|cluster| world.report(cluster, Sync::Applied, false));
@@ -151,7 +149,7 @@ impl World {
 
 #[test]
 fn versions_follow_reports_and_not_assignments() {
-    let mut world = World::new(LEVEL);
+    let mut world = World::new();
     world.release(2, "c2");
     world.report("a", Sync::Waiting, true);
     assert_eq!(world.shown(), "web:1 c1 ab");
@@ -183,7 +181,7 @@ fn versions_follow_reports_and_not_assignments() {
 
 #[test]
 fn applied_content_outlives_the_history_and_a_sweep() {
-    let mut world = World::with_chart(LEVEL, "web-1.0.0");
+    let mut world = World::with_chart("web-1.0.0");
     let first = world.release(1, "c1");
     let unused = world.release_chart(2, "c2", "web-2.0.0");
     for tag in (3..).take(2 * limits::RELEASES_KEPT) {
@@ -208,15 +206,16 @@ fn applied_content_outlives_the_history_and_a_sweep() {
 
 #[test]
 fn unknown_content_is_marked_until_it_is_known() {
-    let mut world = World::new(8);
+    let mut world = World::new();
     let second = world.release(2, "c2");
-    world.report("b", Sync::Applied, false);
+    // A hub of 0.1.0 has taken the same steps, and has not recorded what `a` has applied.
+    let mut snapshot = include_bytes!("../commit_tests/snapshots/level-8-versions").as_slice();
+    world.fleet = hub_migrate::OldFleet::read(&mut snapshot).unwrap().convert().unwrap();
+    world.index = VersionIndex::default();
     let body = world.bodies.remove(&second.variant).unwrap();
     assert_eq!(world.shown(), "?  a, ? c2 b");
     world.bodies.insert(second.variant, body);
     assert_eq!(world.shown(), "?  a, web:2 c2 b");
-    assert!(world.fleet.bundles()[WEB].assignments.applied().is_empty(), "older replicas cannot read it");
-    world.apply(Command::Level(LEVEL));
     world.release(3, "c3");
     assert_eq!(world.shown(), "?  a, web:2 c2 b");
 }

@@ -50,7 +50,6 @@ pub(in crate::world) struct Source {
 struct Computed {
     parsed: Rc<ParsedCommit>,
     clusters: Vec<ClusterFacts>,
-    level: u32,
     cache: GoalCache,
 }
 
@@ -214,7 +213,7 @@ impl World {
     fn compute_goals(&mut self, parsed: &Rc<ParsedCommit>) -> (Goals<BundleUpdate>, Vec<Command>) {
         let inputs = Inputs {
             catalog: &parsed.catalog,
-            common: &SharedDeclarations::of([&parsed.catalog]).at_level(self.hub.committed.level()),
+            common: &SharedDeclarations::of([&parsed.catalog]),
             source_recipes: &parsed.recipes,
             clusters: &self.script.source.clusters.clone(),
             renderings: &Renderings::default(),
@@ -226,7 +225,7 @@ impl World {
         let mut plan = PerClusterPlan::new(&self.hub.committed, inputs);
         let computed = self.script.source.computed.take();
         let before = computed.as_ref().map(|last| {
-            let common = SharedDeclarations::of([&last.parsed.catalog]).at_level(last.level);
+            let common = SharedDeclarations::of([&last.parsed.catalog]);
             (last, common, publish::verified(&self.hub.committed, &last.cache))
         });
         let last = before.as_ref().map(|(Computed { parsed, clusters, .. }, common, cache)| PreviousGoals {
@@ -239,13 +238,12 @@ impl World {
             let desired = self.store_goal(goal);
             plan.add(name, &desired, &per_cluster);
             BundleUpdate::new(plan.fleet(), name, &desired)
-                .with_late_checks(plan.fleet(), per_cluster.has_late_checks)
+                .with_late_checks(per_cluster.has_late_checks)
                 .with_edit(plan.fleet(), !is_rerendering)
         });
         let (fills, _) = plan.finish(&mut goals);
-        let (clusters, level) = (inputs.clusters.to_vec(), self.hub.committed.level());
-        self.script.source.computed =
-            Some(Computed { parsed: Rc::clone(parsed), clusters, level, cache: goals.take_cache() });
+        let clusters = inputs.clusters.to_vec();
+        self.script.source.computed = Some(Computed { parsed: Rc::clone(parsed), clusters, cache: goals.take_cache() });
         (goals, fills)
     }
 

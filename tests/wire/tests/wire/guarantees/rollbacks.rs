@@ -153,7 +153,7 @@ fn restore_keeps_a_force_push_that_was_approved_after_the_backup() -> Result<()>
 
     crate::recovery::restore(&mut shop.fleet, &backup)?;
     shop.await_output("get sources", "source approve")?;
-    shop.fleet.wait("all clusters to report", |status| status["recovery"]["uncounted"] == 0)?;
+    shop.fleet.wait("all clusters to report", |status| status["recovery"]["unreported_clusters"] == 0)?;
     shop.run("hub resume")?;
     shop.keeps(&STORES, "3")?;
     shop.await_output("explain s1 web", "has not read source main")?;

@@ -176,7 +176,7 @@ impl Shop {
         crate::recovery::restore(&mut self.fleet, backup)?;
         let head = self.fleet.repo.git(&["rev-parse", "HEAD"])?;
         self.fleet.wait("all clusters to report", |status| {
-            status["recovery"]["uncounted"] == 0 && status["sources"][0]["commit"] == head.trim()
+            status["recovery"]["unreported_clusters"] == 0 && status["sources"][0]["commit"] == head.trim()
         })?;
         self.run("hub resume").map(drop)
     }

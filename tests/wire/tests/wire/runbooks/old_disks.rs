@@ -47,7 +47,7 @@ fn recover(runbook: &mut Runbook, release: usize) -> Result<()> {
     (1..=3).try_for_each(|number| runbook.hub.stop(number))?;
     runbook.at(2)?.follow(&commands(DISASTER_RECOVERY, "Recover from one replica")?)?;
     runbook.until("drover hub status", 0, "`drover hub resume`")?;
-    runbook.hub.fleet.wait("the clusters have reported", |status| status["recovery"]["uncounted"] == 0)?;
+    runbook.hub.fleet.wait("the clusters have reported", |status| status["recovery"]["unreported_clusters"] == 0)?;
     check_unchanged(runbook, release)?;
     let resume = commands(DISASTER_RECOVERY, "Resume after a restore or recovery")?;
     runbook.follow(&[find(&resume, "hub resume --dry-run")?, find(&resume, "hub resume --reason")?])?;

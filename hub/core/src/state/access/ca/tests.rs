@@ -1,7 +1,6 @@
 //! Tests of the CA rotation's state.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use hub_desired::feature::Feature;
 use hub_desired::source::catalog::spec::Role;
 use proto_model::Digest;
 
@@ -56,7 +55,7 @@ fn enrol(fleet: &mut Fleet, cluster: &str, labels: &[(&str, &str)]) {
 
 fn fleet(clusters: &[&str]) -> Fleet {
     let mut fleet = Fleet::new("h");
-    apply_at(&mut fleet, 1_000, Command::Level(Feature::CaRotation.level())).unwrap();
+    apply_at(&mut fleet, 1_000, Command::Pass(0)).unwrap();
     clusters.iter().for_each(|cluster| enrol(&mut fleet, cluster, &[("site", "edge")]));
     fleet
 }
@@ -70,11 +69,8 @@ fn connect(fleet: &mut Fleet, cluster: &str, serial: u32) {
 }
 
 #[test]
-fn needs_level_6_and_stores_nothing_before_the_first_rotation() {
-    let mut fleet = Fleet::new("h");
-    fleet.edit_for_test().level = Feature::CaRotation.level() - 1;
-    assert!(change(&mut fleet, start(1)).unwrap_err().contains("upgrade all replicas"));
-    let mut fleet = self::fleet(&["a"]);
+fn stores_nothing_before_the_first_rotation() {
+    let mut fleet = fleet(&["a"]);
     connect(&mut fleet, "a", 0);
     assert!(change(&mut fleet, CaAction::Finish { force: true }).unwrap_err().contains("no CA rotation"));
     assert!(fleet.ca().is_none());

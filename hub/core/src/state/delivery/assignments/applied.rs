@@ -1,4 +1,4 @@
-//! Remembers the content that each cluster has applied, which can be older than its assignment. From level 9.
+//! Remembers the content that each cluster has applied, which can be older than its assignment.
 //!
 //! A spoke reports only on its newest assignment, so the hub must keep the rest:
 //!
@@ -23,7 +23,7 @@ use crate::state::delivery::DeliveryHandler;
 use crate::state::is_only_claimed;
 use crate::state::{Assignments, Bundle, ClusterId, Column, Delivery, PairId};
 
-/// Unfinished assignments that are kept per cluster. It decides what is stored, so it cannot change within a level.
+/// Unfinished assignments that are kept per cluster. It decides what is stored.
 pub(in crate::state::delivery) const ABANDONED_MAX: usize = 4;
 
 /// In a settled fleet, this is one bitmap.
@@ -56,7 +56,9 @@ impl AppliedContent {
         self.earlier.values().chain(self.abandoned.values().flatten().map(|(pair, _)| pair))
     }
 
-    pub(in crate::state) fn current(&self) -> &RoaringBitmap {
+    /// The clusters that have applied their current assignment.
+    #[must_use]
+    pub fn current(&self) -> &RoaringBitmap {
         &self.current.0
     }
 

@@ -36,7 +36,7 @@ pub struct Frozen {
     pub expedited: Bits,
     /// Those whose assignment is not sent.
     pub parked: Bits,
-    /// Those of `parked` whose assignment Git has taken back. From level 12.
+    /// Those of `parked` whose assignment Git has taken back.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub taken_back: Bits,
 }

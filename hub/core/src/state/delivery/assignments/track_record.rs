@@ -1,4 +1,4 @@
-//! The revisions that worked or failed in each cluster. Every rollback uses this record. From level 11.
+//! The revisions that worked or failed in each cluster. Every rollback uses this record.
 //!
 //! | event in one cluster | last good | failed |
 //! |---|---|---|
@@ -18,7 +18,7 @@ use crate::state::delivery::rollouts::verdicts::is_failing;
 use crate::state::rollout::State;
 use crate::state::{Bundle, ClusterId, Column, PairId};
 
-/// The failures that are kept per cluster. It decides what is stored, so it cannot change within a level.
+/// The failures that are kept per cluster. It decides what is stored.
 const FAILURES_MAX: usize = 20;
 
 /// In a settled fleet, this is empty.
@@ -29,7 +29,7 @@ pub struct TrackRecord {
     last_good: Column<PairId>,
     /// The pairs that failed in each cluster or cut it off, oldest first.
     failed: Column<Vec<PairId>>,
-    /// The pair that a site had undone when it was replaced. Its new spoke does not know that. From level 12.
+    /// The pair that a site had undone when it was replaced. Its new spoke does not know that.
     #[serde(default, skip_serializing_if = "Column::is_empty")]
     reverted: Column<PairId>,
 }

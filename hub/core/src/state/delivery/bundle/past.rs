@@ -30,7 +30,7 @@ pub struct Past {
     /// Oldest first.
     pub(in crate::state::delivery) transfers: Vector<PastTransfer>,
     /// After a folder's rename, until a revision completes: the former bundle's last completed commit, as rendered for the
-    /// clusters that have joined since. From level 12.
+    /// clusters that have joined since.
     pub(in crate::state::delivery) before_rename: Column<PairId>,
 }
 

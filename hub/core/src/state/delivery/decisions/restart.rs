@@ -8,7 +8,7 @@ use crate::state::delivery::rollouts::rollback::may_roll_back;
 pub(super) fn is_due(view: &DeliveryView<'_>, bundle: &Bundle) -> bool {
     let Some(failure) = view.standing_joint_failure(bundle) else { return false };
     // Its clusters go back first, as the other part's do.
-    if may_roll_back(bundle) && view.rules().automatic_rollback(view, bundle).is_some() {
+    if may_roll_back(bundle) && super::rollbacks::automatic(view, bundle).is_some() {
         return false;
     }
     failure

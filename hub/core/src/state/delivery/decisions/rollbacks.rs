@@ -15,7 +15,7 @@ use roaring::RoaringBitmap;
 use super::target::{Newcomers, Targets};
 use super::{RollbackPlan, changes_to};
 use crate::state::delivery::DeliveryView;
-use crate::state::delivery::legacy::rollback_targets::target_without_revision;
+use crate::state::delivery::releases::without_revision::target_without_revision;
 use crate::state::delivery::restores::recalled::has_lost_rollback;
 use crate::state::delivery::rollouts::rollback::revision_with;
 use crate::state::delivery::rollouts::rollback_target::failed_before;
@@ -36,7 +36,10 @@ fn declared(view: &DeliveryView<'_>, clusters: &RoaringBitmap) -> RoaringBitmap 
 }
 
 /// The ceiling of `drover rollback` without `--to`.
-pub(super) fn default_ceiling<'a>(view: &DeliveryView<'a>, bundle: &'a Bundle) -> Option<&'a Revision> {
+pub(in crate::state::delivery) fn default_ceiling<'a>(
+    view: &DeliveryView<'a>,
+    bundle: &'a Bundle,
+) -> Option<&'a Revision> {
     let current = bundle.current_revision().or(bundle.past.revisions.newest())?;
     let targets = Targets::of(view, bundle);
     let clusters = declared(view, &staying(view, &bundle.rollback_clusters()));
@@ -69,7 +72,11 @@ pub(super) fn default_ceiling<'a>(view: &DeliveryView<'a>, bundle: &'a Bundle) -
 }
 
 /// An operator may name a withdrawn revision. It still reaches no cluster that it was not cleared for, or has failed in.
-pub(super) fn manual(view: &DeliveryView<'_>, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
+pub(in crate::state::delivery) fn manual(
+    view: &DeliveryView<'_>,
+    bundle: &Bundle,
+    to: &Digest,
+) -> Option<RollbackTarget> {
     let Some(ceiling) = bundle.past.revisions.get(to) else {
         return target_without_revision(view.delivery, bundle, to);
     };
@@ -205,7 +212,7 @@ fn ways_back(
 }
 
 /// `None` if no cluster has anything to return to, or `pauseAfterHooks` forbids it.
-pub(super) fn automatic(view: &DeliveryView<'_>, bundle: &Bundle) -> Option<RollbackPlan> {
+pub(in crate::state::delivery) fn automatic(view: &DeliveryView<'_>, bundle: &Bundle) -> Option<RollbackPlan> {
     let rollout = bundle.rollout.as_deref().filter(|_| !bundle.pauses_after_hook())?;
     let clusters = staying(view, &reached_by_failure(view, bundle, rollout)) - &bundle.goals.other_stages.0;
     let failed = bundle.current_revision().map(|revision| revision.id);
@@ -258,7 +265,11 @@ fn reached_by_failure(view: &DeliveryView<'_>, bundle: &Bundle, rollout: &Rollou
 }
 
 /// `None` if the dependency's rollback leaves no cluster with a part that can follow it.
-pub(super) fn dependent(view: &DeliveryView<'_>, bundle: &Bundle, dependency: &Bundle) -> Option<RollbackPlan> {
+pub(in crate::state::delivery) fn dependent(
+    view: &DeliveryView<'_>,
+    bundle: &Bundle,
+    dependency: &Bundle,
+) -> Option<RollbackPlan> {
     let shared = Vec::from_iter(bundle.past.changes.shared_with(&dependency.past.changes));
     let is_shared = |index: usize| shared.iter().any(|shared| shared.own == index);
     let mut plan = RollbackPlan::default();
@@ -283,7 +294,7 @@ pub(super) fn dependent(view: &DeliveryView<'_>, bundle: &Bundle, dependency: &B
             .iter()
             .rfind(|revision| bundle.past.changes.index_at(view.sources, &revision.commit) < index);
         let is_earlier = |cluster: ClusterId, pair: PairId| {
-            view.rules().index_of_way_back(view, bundle, cluster, pair).is_some_and(|own| own < index)
+            view.index_of_way_back(bundle, cluster, pair).is_some_and(|own| own < index)
         };
         let own = |cluster: ClusterId| bundle.way_back(cluster).filter(|pair| is_earlier(cluster, *pair));
         let earlier = ways_back((view, bundle), ceiling, &clusters, Newcomers::FollowPeers, own);

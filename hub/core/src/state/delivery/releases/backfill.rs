@@ -1,4 +1,4 @@
-//! Adds a newcomer to the goals that were computed without it. From level 10.
+//! Adds a newcomer to the goals that were computed without it.
 //!
 //! A *newcomer* is a cluster that Git's head targets and that has no assignment of the bundle: it has joined, was
 //! relabelled, or got its first values. The head may be unproven, and the peers' pairs have their values and passwords. So
@@ -48,9 +48,9 @@ const _: () = assert!(PAIRS_PER_COMMAND > COMPLETED_MAX + CANDIDATES_MAX + PARTL
 pub enum GoalId {
     Revision(Digest),
     Candidate(u64),
-    /// The last completed commit of a bundle that clusters run, and that the hub has no revision of. From level 12.
+    /// The last completed commit of a bundle that clusters run, and that the hub has no revision of.
     Revived,
-    /// The release that a recovered hub knows only from receipts, for the clusters that have run it. From level 12.
+    /// The release that a recovered hub knows only from receipts, for the clusters that have run it.
     Passed,
 }
 

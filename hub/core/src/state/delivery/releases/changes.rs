@@ -1,4 +1,4 @@
-//! The recent commits that changed a bundle at the head: who made each, and whether a later one took it back. From level 11.
+//! The recent commits that changed a bundle at the head: who made each, and whether a later one took it back.
 //!
 //! | commit | goal | made by | fingerprint | reverted |
 //! |---|---|---|---|---|
@@ -23,7 +23,7 @@ use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::sources::Sources;
 use crate::state::{Bundle, ClusterId, Column, Delivery, PairId};
 
-/// It decides what is stored, so it cannot change within a level.
+/// It decides what is stored.
 const CHANGES_MAX: usize = 50;
 /// A change of more clusters counts as one of all. The same holds for this number.
 const LISTED_CLUSTERS_MAX: usize = 100;
@@ -45,10 +45,10 @@ struct GoalChange {
     /// The sum of all changes so far. It is equal for equal goals, whichever clusters have come or gone in between.
     fingerprint: u64,
     is_reverted: bool,
-    /// Whether that commit did not edit the bundle: the hub rendered it differently, or a new cluster got its values. From level 12.
+    /// Whether that commit did not edit the bundle: the hub rendered it differently, or a new cluster got its values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_incidental: bool,
-    /// Whether a force-push has removed that commit. From level 12.
+    /// Whether a force-push has removed that commit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_force_pushed: bool,
     /// The clusters that it changed, if those are only a few of all.

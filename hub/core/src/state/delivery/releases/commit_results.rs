@@ -1,4 +1,4 @@
-//! How each commit has ended in a bundle, once Git has moved on. Until then, the clusters' reports tell. From level 12.
+//! How each commit has ended in a bundle, once Git has moved on. Until then, the clusters' reports tell.
 //!
 //! | event | result of A | passed |
 //! |---|---|---|

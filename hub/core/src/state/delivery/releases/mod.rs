@@ -21,3 +21,4 @@ pub(in crate::state) mod revisions;
 pub(super) mod revived;
 pub(in crate::state) mod skipped;
 pub(in crate::state::delivery) mod withheld;
+pub(in crate::state::delivery) mod without_revision;

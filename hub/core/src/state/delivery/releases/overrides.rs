@@ -1,4 +1,4 @@
-//! The commits that changed each override of a bundle with `cover`. From level 11.
+//! The commits that changed each override of a bundle with `cover`.
 //!
 //! A rollout covers those since the last completed one, so a commit that was queued, replaced or rolled back loses no canary.
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::Bundle;
 use crate::state::delivery::DeliveryHandler;
 
-/// It decides what is stored, so it cannot change within a level.
+/// It decides what is stored.
 const COMMITS_MAX: usize = 50;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

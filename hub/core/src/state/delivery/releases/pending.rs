@@ -54,7 +54,7 @@ fn fill_rollout(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {
     };
     rollout.release = bundle.past.release;
     // Only now does it show that a cluster already runs its goal, from a rollout that was cut short.
-    if rollout.state != State::Done && handler.view().logs_decisions() {
+    if rollout.state != State::Done {
         adopt_unproven_clusters(bundle, &mut rollout, handler.header.clock_millis());
     }
     match &rollout.state {

@@ -1,4 +1,4 @@
-//! Promotion between bundles that `promotedFrom` links into a pipeline. From level 9.
+//! Promotion between bundles that `promotedFrom` links into a pipeline.
 //!
 //! A later stage does not take its goal from Git. Each goal becomes a [`Candidate`] that refers to the upstream's
 //! candidate of the same commit, and is *promoted*, that is, handled like a publish, once the upstream has proven that:
@@ -76,13 +76,13 @@ pub struct Candidate {
     /// Whether an operator named it.
     pub is_chosen: bool,
     pub hotfix: Option<Attribution>,
-    /// Whether a force-push replaced its content after it was promoted. From level 10.
+    /// Whether a force-push replaced its content after it was promoted.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub is_force_pushed: bool,
-    /// The clusters that have failed on it since its proof, and have not worked on it again. From level 11.
+    /// The clusters that have failed on it since its proof, and have not worked on it again.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub failed_later: Bits,
-    /// Whether it is only another rendering of the candidate before it. From level 12.
+    /// Whether it is only another rendering of the candidate before it.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub is_rerendering: bool,
 }

@@ -1,4 +1,4 @@
-//! Finds the goals that were computed from a cluster's former labels. From level 12.
+//! Finds the goals that were computed from a cluster's former labels.
 //!
 //! Labels and waves change at once, and goals only with the next publish. A store moves from `us` to `eu`:
 //!

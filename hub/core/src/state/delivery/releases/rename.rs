@@ -1,4 +1,4 @@
-//! Gives a bundle the history of the one that it `replaces`, so that a rename keeps the way back. From level 10.
+//! Gives a bundle the history of the one that it `replaces`, so that a rename keeps the way back.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Notices that Git has taken a change back before it reached a cluster. From level 10.
+//! Notices that Git has taken a change back before it reached a cluster.
 //!
 //! | commit | the store's goal | the store runs | conclusion |
 //! |---|---|---|---|
@@ -63,7 +63,7 @@ pub(super) fn record_reverted(bundle: &mut Bundle, before: &Bundle, changed: &Ro
     }
 }
 
-/// The same for clusters that still run the objects under another name, and so have nothing to compare. From level 11.
+/// The same for clusters that still run the objects under another name, and so have nothing to compare.
 pub(super) fn record_reverted_before_transfer(bundle: &mut Bundle, before: &Bundle, head: &str) {
     let Some(commit) = bundle.past.changes.commit_reverted_by(head) else { return };
     let awaits_transfer = |cluster: &ClusterId| {

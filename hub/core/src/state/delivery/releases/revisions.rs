@@ -1,4 +1,4 @@
-//! The goals that Git has asked for, so that a rollback can restore any of them exactly. From level 9.
+//! The goals that Git has asked for, so that a rollback can restore any of them exactly.
 //!
 //! A release digest covers only variants. A *revision* is a whole goal: each cluster's variant and variables. The newest
 //! one is the bundle's goal from Git, and each revision stores only the way back to the one before it:
@@ -9,7 +9,7 @@
 //! | B | a new `tag` for staging | staging had the variables of A |
 //! | C | a new manifest | both had the variant of A; staging since B, prod since A |
 
-pub(in crate::state::delivery) mod legacy;
+pub(in crate::state::delivery) mod adopted;
 mod rewrite;
 pub(in crate::state::delivery) mod undo;
 mod walk;
@@ -39,10 +39,10 @@ pub struct Revisions {
     commits: Grouped<String>,
     /// The revisions that completed a rollout or that an operator returned to, most recent last.
     completed: Vec<Digest>,
-    /// The completed revisions that lack an approval of their policy, each with the clusters that it was for. From level 10.
+    /// The completed revisions that lack an approval of their policy, each with the clusters that it was for.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(in crate::state::delivery) unapproved: BTreeMap<Digest, Bits>,
-    /// Whether signed-in people approved the last rollout of new content. From level 10.
+    /// Whether signed-in people approved the last rollout of new content.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::state::delivery) is_approved_by_people: bool,
     /// Releases up to this time were recorded without revisions; 0 if there are none.
@@ -57,7 +57,7 @@ pub struct Revision {
     pub commit: String,
     pub release: Digest,
     undo: Undo,
-    /// Whether a force-push has removed its commit. From level 12.
+    /// Whether a force-push has removed its commit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_force_pushed: bool,
 }
@@ -292,26 +292,6 @@ pub(super) fn pairs_by_commit<'a>(
         content = revision.undo.apply_to(cluster, content);
     }
     found
-}
-
-/// The pair that a cluster kept while revision `id` was withheld from it, if that came from a completed revision.
-pub(in crate::state::delivery) fn kept_during(
-    delivery: &Delivery,
-    bundle: &Bundle,
-    id: &Digest,
-    cluster: ClusterId,
-) -> Option<Pair> {
-    let mut content = delivery.newest_content(bundle, cluster);
-    let mut has_reached = false;
-    for revision in bundle.past.revisions.iter().rev() {
-        has_reached |= revision.id == *id;
-        if has_reached && !content?.0.is_withheld() {
-            let has_completed = bundle.past.revisions.completed().any(|completed| completed.id == revision.id);
-            return has_completed.then_some(content?.0);
-        }
-        content = revision.undo.apply_to(cluster, content);
-    }
-    None
 }
 
 /// A cluster's variant in the last revision that completed.

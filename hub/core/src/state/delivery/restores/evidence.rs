@@ -1,4 +1,4 @@
-//! What a recovered hub may conclude from the assignments that it finds in clusters. From level 10.
+//! What a recovered hub may conclude from the assignments that it finds in clusters.
 //!
 //! A spoke without receipts reports only what it runs, and how often its assignments have changed, so the hub has to guess.
 //! With a backup taken at release 2, and release 4 in Git:
@@ -25,7 +25,7 @@ const ROUND_TRIP_CHANGES: u64 = 2;
 
 impl DeliveryView<'_> {
     /// Whether a later stage that has promoted nothing since the recovery still knows what its clusters run: none has
-    /// reported anything but what the backup says, and one is healthy on the proven revision. From level 11.
+    /// reported anything but what the backup says, and one is healthy on the proven revision.
     pub(in crate::state::delivery) fn has_confirmed_backup(&self, bundle: &Bundle) -> bool {
         let runs_proven = |(cluster, pair): (&ClusterId, &PairId)| {
             bundle.assignments.pairs.get(cluster) == Some(pair)
@@ -100,7 +100,7 @@ pub(super) fn distrust_adopted(
     bundle.rollout = Some(Arc::new(rollout));
 }
 
-/// An assignment that has changed and come back can differ from the backup in its permit alone. From level 11.
+/// An assignment that has changed and come back can differ from the backup in its permit alone.
 pub(in crate::state::delivery) fn suspect_round_trip(
     handler: &DeliveryHandler<'_>,
     name: &str,

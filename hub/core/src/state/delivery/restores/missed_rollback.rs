@@ -1,4 +1,4 @@
-//! Extends a recalled rollback to the clusters that had not heard of it. From level 12.
+//! Extends a recalled rollback to the clusters that had not heard of it.
 //!
 //! Example: `c` was offline while an operator rolled back from release 2 to 1, so only the other receipts name the rollback.
 //!

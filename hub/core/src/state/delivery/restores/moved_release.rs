@@ -1,4 +1,4 @@
-//! Keeps a release withdrawn whose objects have moved to another bundle since the backup, as in a rename. From level 12.
+//! Keeps a release withdrawn whose objects have moved to another bundle since the backup, as in a rename.
 //!
 //! No cluster has the release under the new name, so only the receipts of the former bundle say that it is withdrawn. They
 //! have the rejected pairs. This module makes a record of these, which `planner::withdrawn` follows to the new bundle.

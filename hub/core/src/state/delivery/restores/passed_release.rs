@@ -1,4 +1,4 @@
-//! Gives a recovered hub back the last release that had passed, if that is neither in its backup nor at Git's head. From level 12.
+//! Gives a recovered hub back the last release that had passed, if that is neither in its backup nor at Git's head.
 //!
 //! Example: the backup has release 1, the clusters run 2, and Git has 3. If 3 fails, they must return to 2.
 //!

@@ -1,4 +1,4 @@
-//! Gives a recovered hub back what its receipts say. From level 12.
+//! Gives a recovered hub back what its receipts say.
 //!
 //! Example: the backup has release 2. Release 3 followed, and an operator rolled it back.
 //!
@@ -138,7 +138,7 @@ impl DeliveryHandler<'_> {
     /// Call it when a state is recovered, before its new epoch.
     pub(in crate::state) fn await_receipts(&mut self) {
         // A state that was recovered and never resumed has no newer knowledge of the fleet.
-        if !self.view().logs_decisions() || self.recovery.pending().is_some() {
+        if self.recovery.pending().is_some() {
             return;
         }
         let backup = self.header.moment();

@@ -1,4 +1,4 @@
-//! Derives the receipts that spokes keep for a recovered hub. `recalled` takes them back. From level 12.
+//! Derives the receipts that spokes keep for a recovered hub. `recalled` takes them back.
 //!
 //! Every stream calls this for each of its bundles, so nothing here visits all clusters.
 

@@ -1,4 +1,4 @@
-//! The state of the other bundles in a rollout's clusters. From level 11.
+//! The state of the other bundles in a rollout's clusters.
 //!
 //! `planner::application` decides, and this stores its [`Finding`]s. A cluster with a finding is not passing, whatever its own
 //! spoke says, so the soak, the deadline, `crashGrace` and the failure budget work as for any other verdict.

@@ -1,6 +1,6 @@
 //! Which approvals a rollout needs, and for which clusters.
 //!
-//! From level 10, an approval gates its wave and all later ones, whoever is in it. With the waves
+//! An approval gates its wave and all later ones, whoever is in it. With the waves
 //! `[canary (approval), rest]`:
 //!
 //! | commit | result |

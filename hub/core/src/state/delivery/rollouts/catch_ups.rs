@@ -1,5 +1,5 @@
 //! Tracks the assignments that clusters get outside their wave, until they pass: catch-ups, first installations and head
-//! starts. Each takes a slot and has a deadline, like any other. From level 12.
+//! starts. Each takes a slot and has a deadline, like any other.
 //!
 //! Example: three stores were offline during release 2, and return while release 3 soaks in the lab. With `maxConcurrent: 1`,
 //! one gets release 2. If it misses its deadline beyond the failure budget, the other two keep release 1.

@@ -58,13 +58,13 @@ pub struct RolloutRecord {
     pub failed: Vec<FailedCluster>,
     /// The number of failed clusters not listed in `failed`.
     pub failed_more: u64,
-    /// The id of the revision that it deployed. From level 9.
+    /// The id of the revision that it deployed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
-    /// The number of clusters that a rollback did not restore. From level 9.
+    /// The number of clusters that a rollback did not restore.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub unrestored: u64,
-    /// The clusters that an unfinished rollout updated, or whose wave it passed. From level 10.
+    /// The clusters that an unfinished rollout updated, or whose wave it passed.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub reached: Bits,
     /// As in [`Rollout`].
@@ -131,7 +131,7 @@ pub struct WaveRecord {
     #[serde(default)]
     pub ended_unix_millis: u64,
     pub approved: Option<Attribution>,
-    /// The people who approved it, if it needed signed-in ones. From level 10.
+    /// The people who approved it, if it needed signed-in ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approvers: Vec<Attribution>,
 }

@@ -1,4 +1,4 @@
-//! Records which bundles a release has failed with, and starts it again when one of them has a fix. From level 12.
+//! Records which bundles a release has failed with, and starts it again when one of them has a fix.
 //!
 //! One commit changes `db` and `web`, which depends on it:
 //!

@@ -1,4 +1,4 @@
-//! Takes objects back to the bundle that had them, when a rollback crosses a split, a merge or a renamed folder. From level 11.
+//! Takes objects back to the bundle that had them, when a rollback crosses a split, a merge or a renamed folder.
 //!
 //! Each side of a transfer remembers what the other had before it. A rollback to before the transfer makes the other
 //! bundle *follow* in those clusters:
@@ -53,10 +53,10 @@ pub struct PastTransfer {
     other_pairs: Column<PairId>,
     other_guard: Guard,
     other_path: String,
-    /// The commit of its last completed revision, for new clusters; empty if there is none. From level 12.
+    /// The commit of its last completed revision, for new clusters; empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     other_commit: String,
-    /// The clusters whose previous assignment was from a later, unfinished rollout. From level 12.
+    /// The clusters whose previous assignment was from a later, unfinished rollout.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     ahead: Bits,
 }

@@ -33,7 +33,7 @@ pub enum GateVerdict {
     Failed {
         reason: String,
     },
-    /// For a group that has passed: a gate is out of bounds, or none is any more. From level 11.
+    /// For a group that has passed: a gate is out of bounds, or none is any more.
     Later(Option<GateBreach>),
 }
 

@@ -24,6 +24,7 @@ pub(in crate::state) mod rollback;
 pub(in crate::state) mod rollback_target;
 pub mod rollout;
 pub(in crate::state) mod shared_commits;
+pub(in crate::state) mod since;
 pub(in crate::state) mod soaks;
 pub(in crate::state) mod supersede;
 pub(in crate::state) mod turns;

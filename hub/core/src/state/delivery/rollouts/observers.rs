@@ -29,7 +29,7 @@ impl DeliveryHandler<'_> {
     }
 }
 
-/// Such a cluster has nothing to roll back, and loses a release that it would otherwise have to keep. From level 11.
+/// Such a cluster has nothing to roll back, and loses a release that it would otherwise have to keep.
 pub(in crate::state::delivery) fn has_only_observed(
     handler: &DeliveryHandler<'_>,
     bundle: &Bundle,
@@ -85,7 +85,7 @@ fn join_rollout(handler: &DeliveryHandler<'_>, bundle: &mut Bundle, cluster: Clu
         rollout.record_assigned(&[cluster].into(), now_millis);
         // Its previous assignment never ran there, so a rollback treats it as a new cluster.
         rollout.previous_pairs.insert(cluster, None);
-    } else if is_assigned && handler.view().logs_decisions() {
+    } else if is_assigned {
         rollout.catch_ups.begin(cluster, is_installation, now_millis);
     } else {
         return;

@@ -1,4 +1,4 @@
-//! The metric gates of the groups that a rollout has passed, which are measured until it ends. From level 11.
+//! The metric gates of the groups that a rollout has passed, which are measured until it ends.
 //!
 //! A breach there holds the rollout and fails nothing. Missing data neither starts that wait nor ends it.
 

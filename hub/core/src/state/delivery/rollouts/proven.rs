@@ -99,7 +99,7 @@ fn mark_goal_proven(bundle: &mut Bundle) {
     if rollout.is_rollback && bundle.goals.pinned.is_none() {
         // An automatic rollback proves nothing for the clusters that it did not update.
         let back = rollout.moved.0.iter().filter_map(|cluster| Some((cluster, *bundle.goals.in_force.get(&cluster)?)));
-        // From level 9, a cluster can return to content that was only Healthy there.
+        // A cluster can return to content that was only Healthy there.
         let (proven, unproven): (Vec<_>, Vec<_>) =
             back.partition(|(cluster, pair)| match bundle.proofs.proven.get(cluster) {
                 Some(proven) => proven == pair,

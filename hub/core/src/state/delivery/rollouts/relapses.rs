@@ -1,4 +1,4 @@
-//! Remembers how updated clusters have behaved, so that a flapping or crashing one fails in time. From level 9.
+//! Remembers how updated clusters have behaved, so that a flapping or crashing one fails in time.
 //!
 //! A container that runs for 30 seconds and exits makes its cluster Healthy again and again. Such a cluster keeps its
 //! first deadline until it has stayed Healthy for its soak. The constants decide what is stored, so they cannot change

@@ -17,9 +17,10 @@ use super::actions::rollout_changed;
 use super::supersede::digest_of;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::delivery::decisions::RollbackPlan;
-use crate::state::delivery::legacy::releases::commit_of;
+use crate::state::delivery::decisions::rollbacks;
 use crate::state::delivery::releases::promotion::proof::record_undone;
-use crate::state::delivery::releases::revisions::legacy::adopt_release;
+use crate::state::delivery::releases::revisions::adopted::adopt_release;
+use crate::state::delivery::releases::without_revision::commit_of;
 use crate::state::delivery::rollouts::actions::{reject, reject_pairs};
 use crate::state::delivery::rollouts::approvals::has_unapproved_proof;
 use crate::state::delivery::rollouts::history::archive_rollout;
@@ -82,8 +83,8 @@ pub(super) fn roll_back(
     reviewed: Digest,
     by: Attribution,
 ) -> Result<String, Refused> {
-    let plan = handler.ask_rollback(&bundle, |rules, view| {
-        Some(RollbackPlan::for_target(view.delivery, &bundle, rules.manual_rollback(view, &bundle, &to)?))
+    let plan = handler.ask_rollback(&bundle, |view| {
+        Some(RollbackPlan::for_target(view.delivery, &bundle, rollbacks::manual(view, &bundle, &to)?))
     });
     let goal = plan.as_ref().map(|plan| plan.goal(handler.delivery, &bundle)).unwrap_or_default();
     let pairs =
@@ -151,7 +152,7 @@ pub(super) fn roll_back_failed(handler: &mut DeliveryHandler<'_>, bundle: &mut B
     let mut next = bundle.clone();
     reject(handler.delivery, &mut next, &bundle.goals.in_force, &rollout);
     extend_withdrawal_to_queue(handler, &mut next);
-    if let Some(plan) = handler.ask_rollback(&next, |rules, view| rules.automatic_rollback(view, &next)) {
+    if let Some(plan) = handler.ask_rollback(&next, |view| rollbacks::automatic(view, &next)) {
         let goal = plan.goal(handler.delivery, &next);
         start_rollback(handler, &mut next, goal, plan.revision, &plan.stranded);
         if let Some(rollback) = next.rollout.as_mut().map(Arc::make_mut) {
@@ -262,7 +263,7 @@ impl Bundle {
 
     /// Whether a rollback to this revision would change nothing.
     pub(in crate::state) fn is_pinned_to(&self, revision: Digest) -> bool {
-        // From level 10, a recovered pin leaves clusters alone that have moved on.
+        // A recovered pin leaves clusters alone that have moved on.
         let has_moved_on = |cluster: ClusterId| self.assignments.awaits_restore(cluster) && self.has_goal(cluster);
         let is_in_force = self.has_recalled_rollback() || !self.assignments.discovered.0.iter().any(has_moved_on);
         !self.past.revisions.is_empty()
@@ -297,7 +298,7 @@ pub(in crate::state::delivery) fn pinned_rollback(bundle: &Bundle) -> Option<&Ro
     (last.is_rollback && matches!(last.state, State::Running | State::Done)).then_some(last)
 }
 
-/// Whether the pinned revision has not passed all waves and approvals, so that a new cluster must not get it. From level 10.
+/// Whether the pinned revision has not passed all waves and approvals, so that a new cluster must not get it.
 pub(in crate::state::delivery) fn is_pinned_to_unproven(bundle: &Bundle) -> bool {
     let rollback = bundle.rollout.as_ref().filter(|_| bundle.goals.pinned.is_some());
     let is_unproven = |id| bundle.past.revisions.completed().all(|done| done.id != id) || has_unapproved_proof(bundle);

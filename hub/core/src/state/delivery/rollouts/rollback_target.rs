@@ -9,7 +9,8 @@ use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use crate::state::delivery::DeliveryView;
-use crate::state::delivery::legacy::releases::find_old_release;
+use crate::state::delivery::decisions::rollbacks;
+use crate::state::delivery::releases::without_revision::find_old_release;
 use crate::state::delivery::restores::recalled::has_lost_rollback;
 use crate::state::{Bundle, ClusterId, Delivery, PairId, Revision};
 
@@ -160,20 +161,20 @@ impl<'a> DeliveryView<'a> {
 
     fn previous_revision(&self, bundle: &'a Bundle) -> Option<&'a Revision> {
         let last = last_rollback_target(bundle);
-        // From level 11, an automatic rollback can return to a revision that still lacks its approval.
+        // An automatic rollback can return to a revision that still lacks its approval.
         let is_repeated = |target: &&Revision| {
             bundle.goals.pinned.is_some()
                 || bundle.past.revisions.completed().any(|completed| completed.id == target.id)
         };
         let Some(repeated) = last.filter(is_repeated) else {
-            return self.rules().default_rollback(self, bundle).or(last);
+            return rollbacks::default_ceiling(self, bundle).or(last);
         };
         if bundle.goals.pinned.is_some() {
             return Some(repeated);
         }
         // The automatic rollback has left clusters of earlier waves alone, and they may have had a later good release.
         let position = |revision: &Revision| bundle.past.revisions.iter().position(|one| one.id == revision.id);
-        let later = self.rules().default_rollback(self, bundle).filter(|one| position(one) > position(repeated));
+        let later = rollbacks::default_ceiling(self, bundle).filter(|one| position(one) > position(repeated));
         later.or(Some(repeated))
     }
 
@@ -229,7 +230,7 @@ impl<'a> DeliveryView<'a> {
     }
 
     pub(in crate::state) fn rollback_target(&self, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
-        self.rules().manual_rollback(self, bundle, to)
+        rollbacks::manual(self, bundle, to)
     }
 }
 

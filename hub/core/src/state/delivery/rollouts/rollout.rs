@@ -114,49 +114,41 @@ pub struct Rollout {
     /// The verdict of the current group's metric gates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate: Option<GateVerdict>,
-    /// The id of the revision that it deploys. From level 9.
+    /// The id of the revision that it deploys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
-    /// From level 9.
     #[serde(default, skip_serializing_if = "Since::is_absent")]
     pub relapses: Since<Relapses>,
-    /// From level 9.
     #[serde(default, skip_serializing_if = "Prepulls::is_empty")]
     pub prepulls: Prepulls,
-    /// From level 10.
     #[serde(default, skip_serializing_if = "Since::is_absent")]
     pub approval_scope: Since<ApprovalScope>,
-    /// From level 10.
     #[serde(default, skip_serializing_if = "Soaks::is_empty")]
     pub soaks: Soaks,
-    /// For a rollback, the clusters that did not work when it began. Pacing has nothing to protect there. From level 10.
+    /// For a rollback, the clusters that did not work when it began. Pacing has nothing to protect there.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub broken: Bits,
-    /// From level 11.
     #[serde(default, skip_serializing_if = "Since::is_absent")]
     pub turns: Since<Turns>,
-    /// From level 11.
     #[serde(default, skip_serializing_if = "Application::is_empty")]
     pub application: Application,
-    /// For `cover`. From level 11.
+    /// For `cover`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed_overrides: Vec<Selector>,
-    /// The clusters that each wave with `cover` has updated, by wave index. From level 11.
+    /// The clusters that each wave with `cover` has updated, by wave index.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub canaries: BTreeMap<u32, Bits>,
-    /// From level 11.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passed_gates: Vec<PassedGates>,
-    /// From level 12.
     #[serde(default, skip_serializing_if = "CatchUps::is_empty")]
     pub catch_ups: CatchUps,
-    /// For a rollback, the clusters that get newer content than they have. From level 12.
+    /// For a rollback, the clusters that get newer content than they have.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub updates: Bits,
-    /// For a rollback, the operator who asked for it. From level 12.
+    /// For a rollback, the operator who asked for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_by: Option<Attribution>,
-    /// Whether it is in the state `Aborted` only to make way for the queued release. From level 12.
+    /// Whether it is in the state `Aborted` only to make way for the queued release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_superseded: bool,
 }
@@ -195,7 +187,7 @@ impl Attribution {
 /// One state change of a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Step {
-    /// The next group starts, with these clusters. From level 12, that can be an earlier group, which has gained clusters.
+    /// The next group starts, with these clusters. That can be an earlier group, which has gained clusters.
     Enter(WaveGroup, Bits),
     /// The membership of the current group changed.
     Members(Bits),
@@ -220,9 +212,9 @@ pub enum Step {
     /// This group exceeded its failure budget.
     Stop(WaveGroup),
     End,
-    /// Sets [`ApprovalScope::is_waived`]. From level 10.
+    /// Sets [`ApprovalScope::is_waived`].
     WaiveApproval(bool),
-    /// These clusters disconnected during their update. Each gets a new deadline once, when it reports again. From level 10.
+    /// These clusters disconnected during their update. Each gets a new deadline once, when it reports again.
     Disconnected(Bits),
     /// Sets [`Turns::reverted`]. This and the following steps are from level 11.
     Reverted(Bits),
@@ -234,7 +226,7 @@ pub enum Step {
     UseWindow,
     /// Sets [`Application::findings`].
     Findings(Vec<Finding>),
-    /// These clusters have missed the deadline of what they got outside their wave, or cannot apply it. From level 12.
+    /// These clusters have missed the deadline of what they got outside their wave, or cannot apply it.
     Overdue(Bits),
 }
 

@@ -1,4 +1,4 @@
-//! Keeps the parts of one commit together, in bundles that `dependsOn` joins. From level 11.
+//! Keeps the parts of one commit together, in bundles that `dependsOn` joins.
 //!
 //! One commit moves a port in `app`, and the upstream in `edge`, which depends on `app`:
 //!
@@ -16,11 +16,11 @@ use std::sync::Arc;
 use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 
+use crate::state::delivery::decisions::rollbacks;
 use crate::state::delivery::links::is_same_source;
 use crate::state::delivery::releases::changes::SharedChange;
 use crate::state::delivery::rollouts::joint_failures::record_joint_failures;
 use crate::state::delivery::rollouts::linked_rollback::begin_following;
-use crate::state::delivery::rollouts::withdrawal::link_withdrawal;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{State, Step};
 use crate::state::{Bundle, ClusterId, Column, FAILED_NAMED_MAX, PairId, StoredFailure};
@@ -164,6 +164,18 @@ impl DeliveryView<'_> {
         Some(newest.own)
     }
 
+    /// The index of the bundle's last change in a pair that the cluster had before its assignment. A restored hub may have no
+    /// revision for the pair, which is then taken to lack only the assignment's last change.
+    pub(in crate::state::delivery) fn index_of_way_back(
+        &self,
+        bundle: &Bundle,
+        cluster: ClusterId,
+        pair: PairId,
+    ) -> Option<usize> {
+        let index = |pair: PairId| self.index_of_pair(bundle, cluster, pair);
+        index(pair).or_else(|| index(*bundle.assignments.pairs.get(&cluster)?)?.checked_sub(1))
+    }
+
     /// The oldest commit that a cluster keeps in `bundle`, although `stopped` has gone back to before it or never got it.
     pub(in crate::state::delivery) fn split_in<'a>(
         &self,
@@ -174,7 +186,7 @@ impl DeliveryView<'_> {
         let restored = lasting_pairs(stopped).get(&cluster)?;
         stopped.goals.latest_goal().get(&cluster).filter(|latest| *latest != restored)?;
         let own = self.index_of_pair(bundle, cluster, *lasting_pairs(bundle).get(&cluster)?)?;
-        let other = self.rules().index_of_way_back(self, stopped, cluster, *restored)?;
+        let other = self.index_of_way_back(stopped, cluster, *restored)?;
         shared.iter().find(|shared| {
             shared.reaches(cluster) && shared.own <= own && stopped.past.changes.lacks(other, shared.other)
         })
@@ -227,15 +239,10 @@ pub(super) fn take_dependents_back(handler: &mut DeliveryHandler<'_>, name: &str
         is_same_source(name, other) && *other != leader && !stays
     });
     for (other, mut bundle) in Vec::from_iter(dependents.map(|(other, bundle)| (other.to_owned(), bundle.clone()))) {
-        if let Some(plan) =
-            handler.ask_rollback(&bundle, |rules, view| rules.dependent_rollback(view, &bundle, partner))
-        {
+        if let Some(plan) = handler.ask_rollback(&bundle, |view| rollbacks::dependent(view, &bundle, partner)) {
             let goal = plan.goal(handler.delivery, &bundle);
             begin_following(handler, &mut bundle, goal, &plan.stranded, leader, rollback);
             bundle.edit_turns(|turns| turns.shared_commit = plan.shared_commit);
-        }
-        if is_automatic && handler.view().rules().links_withdrawals() {
-            link_withdrawal(&mut bundle, name, partner);
         }
         handler.delivery.bundles.insert(other, Arc::new(bundle));
     }
@@ -273,7 +280,7 @@ pub(in crate::state::delivery) fn fail_other_parts(
         let open = rollout.without_exempt(&(&failed & &rollout.moved.0)) - &rollout.failed.0 - &rollout.skipped.0;
         let view = handler.view();
         let clusters: RoaringBitmap =
-            open.into_iter().filter(|cluster| view.rules().fails_with(&view, [other, bundle], *cluster)).collect();
+            open.into_iter().filter(|cluster| view.answers_for([other, bundle], *cluster)).collect();
         if clusters.is_empty() {
             continue;
         }

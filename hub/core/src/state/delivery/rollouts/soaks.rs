@@ -1,4 +1,4 @@
-//! Runs the soak and the deadline of clusters whose spoke gives verdicts. From level 10.
+//! Runs the soak and the deadline of clusters whose spoke gives verdicts.
 //!
 //! With a soak of 10 minutes and a deadline of 5:
 //!
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::rollout::Rollout;
 use crate::state::{ClusterId, Column, Effect};
 
-/// The time before an outage is noticed, which is no proof. It decides what is stored, so it cannot change within a level.
+/// The time before an outage is noticed, which is no proof. It decides what is stored.
 pub(in crate::state::delivery) const UNNOTICED_OUTAGE_MILLIS: u64 = 20_000;
 
 /// Times are fleet time.

@@ -48,7 +48,7 @@ pub struct QueuedGoal {
     /// The commit that requested it; empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub commit: String,
-    /// Whether it is only another rendering of the goal that it waits behind. From level 12.
+    /// Whether it is only another rendering of the goal that it waits behind.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rerendering: bool,
 }
@@ -280,7 +280,7 @@ fn rollout_after_last(
     rollout
 }
 
-/// From level 10, a skip ends when the cluster's variables change, as it does with new content.
+/// A skip ends when the cluster's variables change, as it does with new content.
 fn still_skipped(handler: &DeliveryHandler<'_>, bundle: &Bundle, last: &Rollout) -> Bits {
     let revision = last.revision.filter(|_| !last.skipped.is_empty());
     let Some(goal) = revision.and_then(|id| handler.delivery.goal_at(bundle, &id)) else {
@@ -454,7 +454,7 @@ fn awaits_failed_catch_up(bundle: &Bundle) -> bool {
     })
 }
 
-/// Whether no cluster has tried the goal, and all that could are offline or suspended. From level 10.
+/// Whether no cluster has tried the goal, and all that could are offline or suspended.
 pub(in crate::state::delivery) fn awaits_only_absent_clusters(bundle: &Bundle) -> bool {
     let Some(rollout) = bundle.rollout.as_ref() else {
         return false;
@@ -484,7 +484,7 @@ impl Rollout {
     }
 }
 
-/// A copy in the state `Failed`, if it has failed. From level 11, that includes one that is over its failure budget but
+/// A copy in the state `Failed`, if it has failed. That includes one that is over its failure budget but
 /// paused, or that the planner has yet to stop.
 pub(in crate::state::delivery) fn as_failed(rollout: &Rollout) -> Option<Rollout> {
     let failures =

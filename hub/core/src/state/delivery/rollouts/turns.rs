@@ -1,4 +1,4 @@
-//! The planner's findings about a rollout and the commits behind it. From level 11.
+//! The planner's findings about a rollout and the commits behind it.
 //!
 //! `planner::succession` decides, and this only stores its steps. With the waves `lab` and `stores`, and commits by day:
 //!

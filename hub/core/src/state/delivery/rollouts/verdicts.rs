@@ -1,4 +1,4 @@
-//! What the spokes say about their assigned release, as opposed to their health. From level 10.
+//! What the spokes say about their assigned release, as opposed to their health.
 //!
 //! **Invariant:** rollouts, proofs and `drover wait` ask [`Bundle::is_passing`]. Dependencies and transfers need a cluster
 //! that is Healthy now, and ask [`Bundle::is_settled`].
@@ -174,13 +174,12 @@ impl Bundle {
         updated.into_iter().filter(|cluster| self.has_goal(*cluster)).collect()
     }
 
-    /// Those of `offline` in which the goal was working or, with `awaits_start`, had yet to start. A site can lose its power
+    /// Those of `offline` in which the goal was working or had yet to start. A site can lose its power
     /// at any time, so that is no failure, unless the policy says that it is.
     #[must_use]
     pub(in crate::state) fn interrupted(
         &self,
         offline: &RoaringBitmap,
-        awaits_start: bool,
         gives_verdicts: impl Fn(ClusterId) -> bool,
     ) -> RoaringBitmap {
         let is_patient = |rollout: &&Rollout| {
@@ -188,11 +187,9 @@ impl Bundle {
         };
         let Some(rollout) = self.rollout.as_deref().filter(is_patient) else { return RoaringBitmap::new() };
         let had_no_fault = |cluster: &ClusterId| match self.reports.verdicts().of(*cluster) {
-            Some(Verdict::Pending) => {
-                rollout.soaks.is_interrupted(*cluster) || awaits_start && !rollout.has_been_failing(*cluster)
-            }
+            Some(Verdict::Pending) => rollout.soaks.is_interrupted(*cluster) || !rollout.has_been_failing(*cluster),
             Some(_) => self.reports.is_passing_alone(*cluster) && !is_failing(self, *cluster),
-            None => awaits_start && self.reports.unconfirmed().contains_key(cluster) && gives_verdicts(*cluster),
+            None => self.reports.unconfirmed().contains_key(cluster) && gives_verdicts(*cluster),
         };
         ((offline & &rollout.moved.0) - &rollout.failed.0).into_iter().filter(had_no_fault).collect()
     }

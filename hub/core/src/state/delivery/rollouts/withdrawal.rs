@@ -1,4 +1,4 @@
-//! Keeps a withdrawn release withdrawn when its digest changes although nobody has fixed it. From level 11.
+//! Keeps a withdrawn release withdrawn when its digest changes although nobody has fixed it.
 //!
 //! `Proofs::rejected_in` has the exact pairs. An operator aborts `web:2`, and then:
 //!
@@ -27,7 +27,7 @@ use crate::state::delivery::rollouts::supersede::{as_failed, new_rollout, start_
 use crate::state::rollout::{Attribution, State};
 use crate::state::{Bundle, Cluster, ClusterId, Column, Delivery, PairId, stored_text};
 
-/// It decides what is stored, so it cannot change within a level.
+/// It decides what is stored.
 const SAMPLES_MAX: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ const SAMPLES_MAX: usize = 8;
 pub struct Withdrawal {
     /// The bundle in which the release was withdrawn, if that is another one.
     pub origin: Option<String>,
-    /// The commit that `origin` had completed, for new clusters; empty if there is none. From level 12.
+    /// The commit that `origin` had completed, for new clusters; empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(in crate::state::delivery) origin_commit: String,
     pub clusters: Bits,
@@ -103,22 +103,6 @@ impl Proofs {
     pub(crate) fn has_own_failed_withdrawal(&self) -> bool {
         self.withdrawal.as_ref().is_some_and(|withdrawal| withdrawal.origin.is_none())
             && self.rejected_in.iter().any(|(cluster, pair)| self.track_record.has_failed(*cluster, *pair))
-    }
-}
-
-/// Call it when the automatic rollback of a dependency has begun.
-pub(super) fn link_withdrawal(bundle: &mut Bundle, name: &str, dependency: &Bundle) {
-    let Some((own, other)) = bundle.proofs.withdrawal.as_ref().zip(dependency.proofs.withdrawal.as_ref()) else {
-        return;
-    };
-    let mut shared = bundle.past.changes.shared_with(&dependency.past.changes);
-    let is_joint = shared.any(|shared| shared.commit == own.commit || shared.commit == other.commit);
-    drop(shared);
-    let has_failed =
-        own.samples.iter().any(|sample| bundle.proofs.track_record.has_failed(sample.cluster, sample.pair));
-    if is_joint && has_failed && bundle.is_rolling_back() {
-        bundle.proofs.withdrawal =
-            Some(Arc::new(Withdrawal { failed_with: Some(name.into()), ..Withdrawal::clone(own) }));
     }
 }
 
@@ -295,8 +279,7 @@ fn heirs_of(
     };
     let changes = &bundle.past.changes;
     let index = |commit: &str| changes.index_at(handler.sources, commit);
-    let applies = handler.view().rules().passes_withdrawals_on()
-        && bundle.goals.stage.is_some()
+    let applies = bundle.goals.stage.is_some()
         && withdrawal.clusters.0.iter().all(has_moved)
         && withdrawal.repeated_by.as_deref().is_some_and(|last| index(last) == index(commit));
     if !applies {

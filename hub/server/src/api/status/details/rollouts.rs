@@ -60,7 +60,7 @@ pub(super) fn with_unrestored(
 
 /// Adds the bundle's rollouts.
 fn with_history(fleet: &Fleet, bundle: &Bundle, mut rollout: RolloutDetails) -> RolloutDetails {
-    let records = fleet.rollout_records(&rollout.bundle, bundle);
+    let records = fleet.rollout_records(bundle);
     for (at, record) in records.iter().enumerate() {
         let before = at.checked_sub(1).and_then(|before| records.get(before));
         let is_repeated = before.is_some_and(|before| before.is_rollback && before.release == record.release);

@@ -30,7 +30,7 @@ impl DetailQueries {
         }
         let (follow, min_applied_index, indexer) = (query.follow, query.min_applied_index, Arc::clone(&self.indexer));
         let compute = move |views: &Views, caller: &Caller| {
-            let (bundles, _) = names::lenient_bundles(caller, &query.bundles);
+            let bundles = names::lenient_bundles(caller, &query.bundles);
             let clusters = select(&indexer, caller, &query, &selector, &bundles);
             parts(views.status(caller, clusters.as_deref(), &bundles))
         };

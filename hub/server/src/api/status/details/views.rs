@@ -1,4 +1,4 @@
-//! Computes the detailed views within a caller's scope, for `StatusService` and the deprecated reads of `Control`.
+//! Computes the detailed views within a caller's scope.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,7 +75,7 @@ impl Views {
         names::require("cluster", &request.cluster)?;
         let (state, fleet) = (&caller.state, caller.state.fleet());
         let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
-        let (bundles, _) = names::lenient_bundles(caller, &bundles);
+        let bundles = names::lenient_bundles(caller, &bundles);
         let only = std::slice::from_ref(&request.cluster);
         let found = self.clusters(fleet, caller.visible().as_ref(), only, &bundles).pop();
         let (Some(view), Some(known)) = (found, fleet.clusters().get(&request.cluster)) else {
@@ -140,7 +140,7 @@ impl Views {
                 peer_address: peer_address.unwrap_or_default().to_owned(),
                 voter: member.votes,
                 not_voting_reason: String::new(),
-                level: if is_own { LEVEL } else { self.status.remote().level(member.id).unwrap_or_default() },
+                level: if is_own || progress.is_some() { LEVEL } else { 0 },
                 leader: leader == Leader::Other(member.id) || (is_own && self.replicas.is_leader()),
                 reachable: is_own || progress.is_some(),
                 applied_index,

@@ -87,7 +87,7 @@ impl World {
     pub(super) fn new(seed: u64, size: usize) -> Self {
         let (replica, changes, declared, bundles) = Default::default();
         let (random, queue) = (Random(seed), ProposalQueue::new());
-        let fleet = Fleet::at_level("h", hub_desired::feature::LEVEL);
+        let fleet = Fleet::new("h");
         let mut world =
             Self { random, fleet, replica, changes, queue, declared, bundles, size, now_millis: 1, serial: 0 };
         let (url, reference, path) = Default::default();

@@ -1,4 +1,4 @@
-//! A proof lapses while more clusters of its stage fail on the commit than the failure budget allows. From level 11.
+//! A proof lapses while more clusters of its stage fail on the commit than the failure budget allows.
 //!
 //! | staging | production, with commit A |
 //! |---|---|
@@ -15,7 +15,7 @@ use proto_model::verdict::REPAIR_RULES;
 use roaring::RoaringBitmap;
 
 use super::{Candidate, Outcome, Stage};
-use crate::state::delivery::{DeliveryHandler, legacy};
+use crate::state::delivery::DeliveryHandler;
 use crate::state::{Bundle, Delivery};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,8 +70,18 @@ pub(in crate::state::delivery) fn stage_with_later_failures(
     let has_old_spoke = |cluster: &u32| {
         handler.membership.by_number(*cluster).is_some_and(|(_, known)| known.supported_rules() < REPAIR_RULES)
     };
-    let guessed = legacy::records::broken_again(bundle).into_iter().filter(has_old_spoke).collect();
+    let guessed = broken_again(bundle).into_iter().filter(has_old_spoke).collect();
     stage_with_failures(handler, name, bundle, guessed)
+}
+
+/// A spoke before apply rules 8 gives the verdict "no evidence" when a fix breaks like the release before it. Once no cluster
+/// passes, those that proved the fix must be among these.
+fn broken_again(bundle: &Bundle) -> RoaringBitmap {
+    if bundle.goals.stage.is_none() || bundle.is_soaking() {
+        return RoaringBitmap::new();
+    }
+    let broken = &bundle.reports.verdicts().no_evidence.0 & &*bundle.reports.with_health(proto_model::Health::Degraded);
+    if !broken.is_empty() && bundle.passing().is_empty() { broken } else { RoaringBitmap::new() }
 }
 
 /// `guessed` are the clusters that count as failing although their spokes do not say so.

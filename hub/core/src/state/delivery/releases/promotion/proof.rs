@@ -34,7 +34,7 @@ pub(in crate::state::delivery) fn has_ended_untried(bundle: &Bundle) -> bool {
     bundle.goals.stage.is_some() && bundle.goals.queued.is_none() && last.is_some_and(|last| witnesses(last).is_empty())
 }
 
-/// The skipped and failed clusters for which a retry starts such a rollout again. From level 11.
+/// The skipped and failed clusters for which a retry starts such a rollout again.
 pub(in crate::state::delivery) fn untried_clusters(bundle: &Bundle) -> RoaringBitmap {
     let last = bundle.rollout.as_deref().filter(|_| has_ended_untried(bundle));
     last.map(|last| &last.skipped.0 | &last.failed.0).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Lets a cluster move from one stage of a pipeline to another. From level 10.
+//! Lets a cluster move from one stage of a pipeline to another.
 //!
 //! Its old stage gives it up without an approval, and also while that stage is pinned or busy with an older commit. The
 //! new stage treats it like any new cluster.

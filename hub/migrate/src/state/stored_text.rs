@@ -1,0 +1,273 @@
+//! The strings that an entry stores besides `results`. They depend on [`time::utc`], [`time::format_duration`],
+//! [`Digest::short`], [`waves::title`] and `counted`, which must keep their output.
+
+use hub_desired::waves::{self, WaveGroup};
+use proto_model::plural::counted;
+use proto_model::suspend::CLUSTER;
+use proto_model::{Digest, time};
+
+use super::Fleet;
+use super::holds::freezes::next_freeze_name;
+use crate::state::command::{
+    AccessAction, BulkSuspension, CaAction, FreezeAction, OperatorAction, ProvisionToken, RolloutAction, Subject,
+    SubjectKind,
+};
+use crate::state::rollout::{Attribution, State};
+
+/// The author of audit lines that no operator caused.
+pub(crate) const HUB: &str = "drover-hub";
+/// The author of an abort that follows a rollback in an earlier stage.
+pub(crate) const PROMOTION: &str = "drover-hub (promotion)";
+pub(super) const BACKUP_STARTED: &str = "the backup follows";
+pub(crate) const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
+
+pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
+    let text = describe_action(action);
+    if let OperatorAction::Freeze(FreezeAction::Start { .. }) = action {
+        return format!("{text}, as freeze {}", next_freeze_name(fleet.revision()));
+    }
+    let OperatorAction::Rollout { bundle, action: kind, .. } = action else { return text };
+    if matches!(kind, RolloutAction::Promote { .. } | RolloutAction::Hotfix { .. }) {
+        return text;
+    }
+    if let RolloutAction::RollBack { to } = kind
+        && let Some(known) = fleet.bundles().get(bundle).filter(|known| !known.past.revisions().is_empty())
+        && let Some((release, commit)) = known.past.release_and_commit(to)
+    {
+        let target = release_name(release, commit);
+        if known.is_pinned_to(*to) {
+            return format!("changed nothing: {bundle} was already pinned to {target}");
+        }
+        return format!("rolled {bundle} back to {target}");
+    }
+    let rollout = fleet.bundles().get(bundle).and_then(|bundle| bundle.rollout.as_deref());
+    let Some(rollout) = rollout.filter(|_| !matches!(kind, RolloutAction::RollBack { .. } | RolloutAction::Unpin))
+    else {
+        return text;
+    };
+    let group = match kind {
+        RolloutAction::Approve { wave } => Some(WaveGroup { wave: *wave, group: String::new() }),
+        _ => rollout.current.clone(),
+    };
+    let at = group.map(|group| format!(", {}", waves::title(&rollout.policy, &group))).unwrap_or_default();
+    format!("{text}: number {}, release {}{at}", rollout.number, rollout.release.short())
+}
+
+impl State {
+    /// Whether the hub refused to start the rollout, because its content failed or was aborted before.
+    pub(crate) fn is_refused(&self) -> bool {
+        matches!(self, Self::Aborted(Attribution { actor, .. }) if actor == HUB)
+    }
+}
+
+pub(crate) fn describe_action(action: &OperatorAction) -> String {
+    match action {
+        OperatorAction::CreateToken(token) => {
+            format!("made join token {} for {}", token.id, token.names.join(", "))
+        }
+        OperatorAction::RevokeToken(id) => format!("revoked join token {id}"),
+        OperatorAction::RemoveCluster(cluster) => format!("removed cluster {cluster}"),
+        OperatorAction::Leave { cluster, deletes_objects: false } => format!("let cluster {cluster} leave"),
+        OperatorAction::CreateReplicaToken { id, .. } => format!("made replica token {id}"),
+        OperatorAction::RemoveReplica(id) => format!("removed replica {id:016x} of the hub"),
+        OperatorAction::Leave { cluster, deletes_objects: true } => {
+            format!("let cluster {cluster} leave, and its objects be deleted")
+        }
+        OperatorAction::Suspend { cluster, bundle, duration_millis } => {
+            format!(
+                "suspended {} for {}",
+                target(cluster, bundle.as_deref()),
+                time::format_duration(duration_millis / 1_000)
+            )
+        }
+        OperatorAction::BulkSuspension(bulk) => {
+            let target = format!("{} matching {}", bulk_target(bulk), bulk.selector);
+            match bulk.duration_millis {
+                Some(millis) => format!("suspended {target} for {}", time::format_duration(millis / 1_000)),
+                None => format!("resumed {target}"),
+            }
+        }
+        OperatorAction::Access(action) => access_action(action),
+        OperatorAction::Ca(action) => ca_action(action),
+        OperatorAction::Freeze(action) => freeze_action(action),
+        OperatorAction::Backup => "took a backup of the hub".into(),
+        OperatorAction::ReadLog { cluster, bundle, pod, container } => match pod.as_str() {
+            "" => format!("opened the log of {bundle} in cluster {cluster}: last {container} run"),
+            _ => format!("opened the log of {bundle} in cluster {cluster}: Pod {pod}, container {container}"),
+        },
+        OperatorAction::ResumeHub => "let the hub go on after its recovery".into(),
+        OperatorAction::Resume { cluster, bundle } => format!("resumed {}", target(cluster, bundle.as_deref())),
+        OperatorAction::ReplaceCluster(cluster) => format!("replaced cluster {cluster}"),
+        OperatorAction::RevokeCluster(cluster) => format!("revoked cluster {cluster}"),
+        OperatorAction::ApproveRewind { source, commit } => {
+            format!("approved the rewind of {source} to {commit}")
+        }
+        OperatorAction::Rollout { bundle, action: kind, .. } => rollout_action(kind, bundle),
+        OperatorAction::ApproveDeletions { bundle, .. } => format!("approved deletions of {bundle}"),
+    }
+}
+
+fn rollout_action(action: &RolloutAction, bundle: &str) -> String {
+    let rollout = format!("the rollout of {bundle}");
+    match action {
+        RolloutAction::Pause => format!("paused {rollout}"),
+        RolloutAction::Resume => format!("resumed {rollout}"),
+        RolloutAction::Approve { wave } => format!("approved wave {} of {rollout}", wave + 1),
+        RolloutAction::Retry { cluster: None } => format!("retried {rollout}"),
+        RolloutAction::Retry { cluster: Some(cluster) } => format!("retried {cluster} in {rollout}"),
+        RolloutAction::Skip { cluster } => format!("skipped {cluster} in {rollout}"),
+        RolloutAction::Abort => format!("aborted {rollout}"),
+        RolloutAction::Supersede => format!("superseded {rollout}"),
+        RolloutAction::Expedite => format!("expedited {rollout}"),
+        RolloutAction::RollBack { to } => format!("rolled {bundle} back to release {}", to.short()),
+        RolloutAction::Promote { commit, .. } => format!("approved commit {commit} for {bundle}"),
+        RolloutAction::Hotfix { commit } => format!("started commit {commit} in {bundle} as a hotfix"),
+        RolloutAction::Unpin => format!("let {bundle} follow Git again"),
+    }
+}
+
+pub(super) fn rolled_back_in(stage: &str) -> String {
+    format!("the commit was rolled back in {stage}")
+}
+
+pub(super) const FORCE_PUSHED: &str = "a force-push replaced the commit";
+
+fn freeze_action(action: &FreezeAction) -> String {
+    match action {
+        FreezeAction::Start { spec, duration_millis } => {
+            let (selector, duration) = (spec.selector.to_string(), time::format_duration(duration_millis / 1_000));
+            let matching = if selector.is_empty() { selector } else { format!(" matching {selector}") };
+            let except: String = spec.except_bundles.iter().flat_map(|name| [", except ", name.as_str()]).collect();
+            format!("froze all clusters{matching} for {duration}{except}")
+        }
+        FreezeAction::End { names } => format!("ended freeze {}", names.join(", ")),
+        FreezeAction::Expedite { bundle, .. } => format!("expedited {bundle} through a freeze"),
+    }
+}
+
+pub(super) fn freeze_changed(name: &str, is_active: bool) -> String {
+    format!("freeze {name} {}", if is_active { "started" } else { "ended" })
+}
+
+fn access_action(action: &AccessAction) -> String {
+    match action {
+        AccessAction::Issue { id, subject, role, ttl_secs } => {
+            let role = role.map_or_else(|| "no role of its own".into(), |role| format!("role {role}"));
+            format!("created {subject} ({id}) with {role}, valid for {}", time::format_duration(*ttl_secs))
+        }
+        AccessAction::Revoke { subject, id: Some(id) } => format!("revoked {subject} ({id})"),
+        AccessAction::Revoke { subject, id: None } => format!("revoked {subject}"),
+    }
+}
+
+fn ca_action(action: &CaAction) -> String {
+    match action {
+        CaAction::Start { overlap_secs, .. } => {
+            format!("started a CA rotation with an overlap of {}", time::format_duration(*overlap_secs))
+        }
+        CaAction::Extend { overlap_secs } => {
+            format!("extended the CA overlap to {} from now", time::format_duration(*overlap_secs))
+        }
+        CaAction::Finish { force: false } => "finished the CA rotation".into(),
+        CaAction::Finish { force: true } => "finished the CA rotation with --force".into(),
+        CaAction::MoveOperator(operator) => operator_moved(&operator.subject, &operator.id),
+    }
+}
+
+/// A cluster as the author of an audit line. An operator's name has no colon.
+pub(crate) fn cluster_actor(cluster: &str) -> String {
+    format!("cluster:{cluster}")
+}
+
+pub(crate) fn provision_token_created(command: &ProvisionToken) -> String {
+    let ProvisionToken { token, origin } = command;
+    let labels: Vec<String> = token.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let (id, names, labels) = (&token.id, token.names.join(", "), labels.join(","));
+    format!("created join token {id} for {names} (Cluster API object {}) with labels {labels}", origin.object)
+}
+
+pub(super) fn ca_rotation_started(ends_unix_millis: u64) -> String {
+    format!("created a new CA; the old one is trusted until {}", time::utc(ends_unix_millis))
+}
+
+pub(super) fn ca_overlap_extended(ends_unix_millis: u64) -> String {
+    format!("the old CA is trusted until {}", time::utc(ends_unix_millis))
+}
+
+pub(super) fn ca_overlap_ended(cut_off: usize) -> String {
+    match cut_off {
+        0 => "ended the CA overlap".into(),
+        1 => "ended the CA overlap; 1 cluster must join again".into(),
+        _ => format!("ended the CA overlap; {cut_off} clusters must join again"),
+    }
+}
+
+pub(super) fn operator_moved(subject: &Subject, id: &str) -> String {
+    format!("moved {subject} ({id}) to the new CA")
+}
+
+pub(super) fn credential_issued(subject: &Subject, expires_unix_millis: u64) -> String {
+    format!("created {subject}, valid until {}", time::utc(expires_unix_millis))
+}
+
+pub(super) fn credentials_revoked(subject: &Subject, id: Option<&String>, recorded: usize) -> String {
+    match (id, subject.kind) {
+        (Some(id), _) => format!("revoked {subject} ({id}) and its sessions"),
+        (None, SubjectKind::Token) => format!("revoked {subject} and its sessions"),
+        (None, SubjectKind::User | SubjectKind::Workload) => {
+            format!("ended the sessions of {subject}, who can sign in again")
+        }
+        (None, SubjectKind::Operator) => {
+            format!("revoked all certificates and sessions issued to {subject} until now ({recorded} recorded)")
+        }
+    }
+}
+
+/// Follows [`credentials_revoked`].
+pub(super) fn approvals_discarded(bundles: &[String]) -> String {
+    const NAMED_MAX: usize = 20;
+    let (named, others) = bundles.split_at(bundles.len().min(NAMED_MAX));
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    if named.is_empty() { String::new() } else { format!("; discarded their approvals of {}{more}", named.join(", ")) }
+}
+
+fn target(cluster: &str, bundle: Option<&str>) -> String {
+    bundle.map_or_else(|| format!("cluster {cluster}"), |bundle| format!("{bundle} in cluster {cluster}"))
+}
+
+pub(super) fn bulk_target(bulk: &BulkSuspension) -> String {
+    scope_name(&counted(bulk.clusters.0.len(), "cluster"), bulk.bundle.as_deref().unwrap_or(CLUSTER))
+}
+
+pub(super) fn clock_set_back(from_unix_millis: u64) -> String {
+    format!("set the log's time back from {}", time::utc(from_unix_millis))
+}
+
+pub(crate) fn cluster_left(name: &str) -> String {
+    format!("cluster {name} has left the fleet")
+}
+
+pub(super) fn replica_joined(replica: u64, token: &str) -> String {
+    format!("replica {replica:016x} joined the hub with token {token}")
+}
+
+pub(super) fn source_moved(source: &str, head: &str) -> String {
+    format!("{source} is read from another place: its head {head} is forgotten")
+}
+
+pub(super) fn scope_name(cluster: &str, scope: &str) -> String {
+    if scope == CLUSTER { cluster.to_owned() } else { format!("{scope} in {cluster}") }
+}
+
+pub(crate) fn suspension_expired(cluster: &str, scope: &str) -> String {
+    format!("the suspension of {} is over", scope_name(cluster, scope))
+}
+
+pub(super) fn suspension(cluster: &str, scope: &str, until_unix_millis: u64) -> String {
+    format!("{} until {}", scope_name(cluster, scope), time::utc(until_unix_millis))
+}
+
+pub(super) fn release_name(release: Digest, commit: &str) -> String {
+    let commit = if commit.is_empty() { String::new() } else { format!(" of commit {commit}") };
+    format!("release {}{commit}", release.short())
+}
