@@ -11,6 +11,7 @@ use prost::Message as _;
 use proto_model::Digest;
 use proto_wire::access as wire;
 use proto_wire::control::BackupRequest;
+use proto_wire::status::GetFleetStatusRequest;
 use serde_json::Value as Json;
 use tests_tools::fleet::Fleet;
 use tests_wire::access::{Caller, Cli, binding, create_operator, final_error, read_context};
@@ -21,6 +22,7 @@ use tonic::{Code, Status};
 
 const DAY_SECS: u64 = 24 * 3600;
 const WATCH: &str = "drover.status.v1.StatusService/Watch";
+const STATUS: &str = "drover.status.v1.StatusService/GetFleetStatus";
 
 async fn access<R: prost::Message + Default>(
     caller: &Caller,
@@ -79,15 +81,15 @@ async fn revocation_ends_everything_of_a_name_on_all_replicas_and_survives_resta
         let certificates = [&recorded, &old, &recent].map(|context| Caller::operator(context, address));
         certificates.into_iter().chain([Ok(Caller::anonymous(&old, address)?.with_token(&token))]).collect()
     };
+    let follow = GetFleetStatusRequest { follow: true, ..Default::default() }.encode_to_vec();
     let mut streams = Vec::new();
     for address in &addresses {
         for caller in anns(address)? {
-            let follow = proto_wire::status::GetFleetStatusRequest { follow: true, ..Default::default() };
             streams.push(caller.open(WATCH, Vec::new()).await?);
-            streams.push(caller.open("drover.status.v1.StatusService/GetFleetStatus", follow.encode_to_vec()).await?);
+            streams.push(caller.open(STATUS, follow.clone()).await?);
         }
     }
-    let mut unaffected = Caller::operator(&bob, &addresses[2])?.open(WATCH, Vec::new()).await?;
+    let mut unaffected = Caller::operator(&bob, &addresses[2])?.open(STATUS, follow).await?;
     let leader = std::fs::read_to_string(hub.dir(hub.leader()?).join("port"))?;
     let backup = BackupRequest { request_id: "backup".into(), ..BackupRequest::default() }.encode_to_vec();
     let downloader = Caller::operator(&old, &format!("127.0.0.1:{leader}"))?;
