@@ -51,7 +51,7 @@ pub fn run(app: &mut Application, stage: Stage, command: &Command) -> Result<(),
     check(app, stage, command)?;
     match *command {
         Command::Approve { release, wave } => {
-            app.release_mut(release).marks.waves[wave].approvals += 1;
+            app.releases.edit(release).marks.waves[wave].approvals += 1;
             lift_stops(app, stage, release);
         }
         Command::Unpin(release) => lift_stops(app, stage, release),
@@ -64,11 +64,11 @@ pub fn run(app: &mut Application, stage: Stage, command: &Command) -> Result<(),
         Command::Skip(ref clusters, release) => app.deployments.skipped_through.assign(release, clusters),
         Command::Supersede => supersede(app, stage),
         Command::Hotfix(release) => {
-            app.release_mut(release).marks.stages[stage].is_hotfix = true;
+            app.releases.edit(release).marks.stages[stage].is_hotfix = true;
             lift_stops(app, stage, release);
         }
         Command::Expedite { release, passes_freezes } => {
-            let mark = &mut app.release_mut(release).marks.stages[stage];
+            let mark = &mut app.releases.edit(release).marks.stages[stage];
             mark.is_expedited = true;
             mark.passes_freezes |= passes_freezes;
         }
@@ -84,6 +84,11 @@ fn check(app: &Application, stage: Stage, command: &Command) -> Result<(), Refus
         Command::Abort { base: Some(base), last } | Command::RollBack { base: Some(base), last } if base >= last => {
             return Err(Refusal::NotOlder { base, last });
         }
+        Command::Abort { base: Some(base), .. } | Command::RollBack { base: Some(base), .. }
+            if app.releases.find(base).is_none() =>
+        {
+            return Err(Refusal::NoRelease(base));
+        }
         Command::Approve { release, wave } => (release, Some(wave)),
         Command::Unpin(release)
         | Command::Retry(release)
@@ -93,7 +98,7 @@ fn check(app: &Application, stage: Stage, command: &Command) -> Result<(), Refus
         | Command::Abort { last: release, .. }
         | Command::RollBack { last: release, .. } => (release, None),
     };
-    let policy = &app.releases.get(number).ok_or(Refusal::NoRelease(number))?.declaration;
+    let policy = &app.releases.find(number).ok_or(Refusal::NoRelease(number))?.declaration;
     let has_wave = wave.is_none_or(|index| policy.waves.get(index).is_some_and(|wave| wave.stage == stage));
     if has_wave && stage < policy.stage_count() { Ok(()) } else { Err(Refusal::NoWave(number)) }
 }
@@ -105,15 +110,15 @@ fn lift_stops(app: &mut Application, stage: Stage, release: Number) {
 }
 
 fn supersede(app: &mut Application, stage: Stage) {
-    for number in 0..app.releases.len() {
-        let marks = app.release_mut(number).waves_mut(stage);
+    for number in app.releases.numbers() {
+        let marks = app.releases.edit(number).waves_mut(stage);
         marks.filter(|mark| mark.progress == Progress::Overtaking).for_each(|mark| mark.progress = Progress::Begun);
     }
 }
 
 fn withdraw(app: &mut Application, stage: Stage, base: Option<Number>, last: Number, standing: Standing) {
-    for number in base.map_or(0, |number| number + 1)..=last {
-        if let Some(mark) = app.release_mut(number).marks.stages.get_mut(stage)
+    for number in app.releases.numbers().into_iter().filter(|number| base < Some(*number) && *number <= last) {
+        if let Some(mark) = app.releases.edit(number).marks.stages.get_mut(stage)
             && mark.standing != Standing::RolledBack
         {
             mark.standing = standing;
@@ -126,7 +131,7 @@ fn withdraw(app: &mut Application, stage: Stage, base: Option<Number>, last: Num
 fn retry(app: &mut Application, stage: Stage, number: Number) {
     app.header_mut().stops.retain(|stop| stop.stage != stage || stop.release != number);
     lift_stops(app, stage, number);
-    let release = app.release_mut(number);
+    let release = app.releases.edit(number);
     if !release.is_open(stage) {
         release.marks.stages[stage].standing = Standing::Open;
         // They stay begun, so that the releases which this one has overtaken do not return.

@@ -3,7 +3,7 @@
 use crate::facts::{AppId, Application, Clusters, Hub, Secs, Site, Union, Version};
 use crate::rules::target::{self, Direction};
 use crate::rules::turn::Scene;
-use crate::rules::{canaries, pipeline, restore, trials};
+use crate::rules::{canaries, pipeline, recovery, trials};
 
 /// The result of one plan. If the plan has changed a fact, more can follow from that, so plan again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct Move {
 /// Judges trials, advances waves and moves clusters.
 pub fn plan(hub: &mut Hub, now: Secs) -> Plan {
     for app in &mut hub.applications {
-        restore::confirm(app, hub.sites.get(&Site::Online));
+        recovery::confirm(app, hub.sites.get(&Site::Online));
     }
     let mut moves = Vec::new();
     for id in 0..hub.applications.len() {
@@ -52,7 +52,7 @@ fn advance_waves(hub: &mut Hub, id: AppId, now: Secs) {
         let Some((number, index, mark)) = pipeline::next_step(&Scene::new(hub, &hub.applications[id], now)) else {
             return;
         };
-        hub.applications[id].release_mut(number).marks.waves[index] = mark;
+        hub.applications[id].releases.edit(number).marks.waves[index] = mark;
     }
 }
 

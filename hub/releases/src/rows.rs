@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::facts::{
-    AppId, Application, Column, ContentRow, Deployments, Header, Hub, Marks, Number, ProofRow, Release, Shared, Site,
+    AppId, Application, Column, ContentsRow, Deployments, Header, Hub, Marks, Number, ProofRow, Release, Shared, Site,
 };
 use crate::policy::{Grouping, Selector};
 
@@ -24,10 +24,11 @@ pub enum Row {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ApplicationRow {
     Header(Arc<Header>),
-    Content(ContentRow),
+    Contents(ContentsRow),
     Proof(ProofRow),
     Release(Arc<Release>),
     Marks(Number, Marks),
+    Forgotten(Number),
     Deployments(Box<Deployments>),
 }
 
@@ -66,10 +67,14 @@ fn application_rows(before: &Application, after: &Application) -> Vec<Applicatio
     if before.header != after.header {
         rows.push(ApplicationRow::Header(Arc::clone(&after.header)));
     }
-    rows.extend(after.contents.rows_since(&before.contents).map(ApplicationRow::Content));
+    if before.contents != after.contents {
+        rows.push(ApplicationRow::Contents(after.contents.row_since(&before.contents)));
+    }
     rows.extend(after.proof.row_since(&before.proof).map(ApplicationRow::Proof));
-    for release in &after.releases {
-        match before.releases.get(release.number) {
+    let forgotten = before.releases.numbers().into_iter().filter(|number| after.releases.find(*number).is_none());
+    rows.extend(forgotten.map(ApplicationRow::Forgotten));
+    for release in after.releases.iter() {
+        match before.releases.find(release.number) {
             None => rows.push(ApplicationRow::Release(Arc::clone(release))),
             Some(old) if old != release => rows.push(ApplicationRow::Marks(release.number, release.marks.clone())),
             Some(_) => {}
@@ -102,10 +107,11 @@ pub fn store(hub: &mut Hub, row: &Row) {
 fn store_in(app: &mut Application, row: &ApplicationRow) {
     match row {
         ApplicationRow::Header(header) => app.header = Arc::clone(header),
-        ApplicationRow::Content(content) => app.contents.store(content),
+        ApplicationRow::Contents(difference) => Arc::make_mut(&mut app.contents).store(difference),
         ApplicationRow::Proof(difference) => app.proof.store(difference),
         ApplicationRow::Release(release) => app.releases.push(Arc::clone(release)),
-        ApplicationRow::Marks(number, marks) => app.release_mut(*number).marks = marks.clone(),
+        ApplicationRow::Marks(number, marks) => app.releases.edit(*number).marks = marks.clone(),
+        ApplicationRow::Forgotten(number) => app.releases.retain(|other| other != *number),
         ApplicationRow::Deployments(difference) => app.deployments.toggle(difference),
     }
 }

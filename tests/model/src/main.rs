@@ -6,6 +6,7 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::{env, fs};
 
+use hub_releases::rules::memory::REMEMBERED;
 use tests_model::engine::scale::Fleet;
 use tests_model::month::{self, Options};
 use tests_model::switches::Rule;
@@ -89,9 +90,13 @@ fn search_fleet(fleet: usize, depth: u8, checks_engine: bool) -> Result<bool, Bo
 
 fn scale(clusters: u32, applications: u64) -> Result<bool, Box<dyn Error>> {
     let mut fleet = Fleet::new(clusters, applications);
-    for step in ["installation", "first update", "second update"] {
-        println!("{step}: {:?}", fleet.release()?);
-    }
+    println!("installation: {:?}", fleet.release()?);
+    println!("first update: {:?}", fleet.release()?);
+    // These fill the memory.
+    (0..REMEMBERED).try_for_each(|_| fleet.release().map(drop))?;
+    println!("later update: {:?}", fleet.release()?);
+    println!("new cluster: {:?}", fleet.join()?);
+    println!("snapshot: {} bytes", fleet.snapshot_bytes()?);
     Ok(fleet.is_current())
 }
 

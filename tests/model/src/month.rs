@@ -47,6 +47,8 @@ pub struct Options {
     pub ends_busy: bool,
     /// This cluster goes offline after the month, just before one more release.
     pub ends_offline: Option<&'static str>,
+    /// The hub remembers only so many releases, so that a month makes it forget some.
+    pub remembered: Option<usize>,
 }
 
 #[must_use]
@@ -84,6 +86,7 @@ impl Player {
     pub fn start(shape: Shape, options: Options) -> Self {
         let mut world = World::new(CLUSTERS.map(String::from).to_vec(), options.switched_off);
         world.engine = options.checks_engine.then(Engine::default);
+        options.remembered.into_iter().for_each(|releases| world.remember(releases));
         world.trace = options.is_traced.then(Vec::new);
         if shape.setup.has_windows {
             world.windows = Windows::Daily { later: declarations::US };
@@ -277,11 +280,13 @@ impl Player {
 }
 
 impl Options {
-    /// One month in 50 ends with a busy period, which takes long to play, and one in five with an offline cluster.
+    /// One month in 50 ends with a busy period, which takes long to play, and one in five with an offline cluster. One in
+    /// seven has a short memory.
     #[must_use]
     pub fn for_seed(seed: u64) -> Self {
         let ends_offline = CLUSTERS[..5].get(usize::try_from(seed % 25).unwrap_or_default()).copied();
-        Self { ends_busy: seed.is_multiple_of(50), ends_offline, ..Self::default() }
+        let remembered = (seed % 7 == 6).then_some(2);
+        Self { ends_busy: seed.is_multiple_of(50), ends_offline, remembered, ..Self::default() }
     }
 }
 

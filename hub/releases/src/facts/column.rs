@@ -66,6 +66,10 @@ impl<K: Ord + Clone> Column<K> {
         }
     }
 
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&K) -> bool) {
+        self.0.retain(|key, _| keeps(key));
+    }
+
     /// Takes all keys from the clusters.
     pub(crate) fn clear(&mut self, clusters: &Clusters) {
         self.0.retain(|_, Shared(own)| {

@@ -164,14 +164,18 @@ impl Deployments {
         self.blame.clear(clusters);
     }
 
-    /// The clusters start afresh with the content that they run.
+    /// Forgets all but the clusters' trials.
     pub(crate) fn forget_history(&mut self, clusters: &Clusters) {
         self.forgive(clusters);
         self.worked.clear(clusters);
         self.unseen_beside.clear(clusters);
-        for (version, own) in Vec::from_iter(self.versions_of(clusters)) {
-            self.start_trials(Version { release: None, ..version }, &own);
-        }
+    }
+
+    /// Every content that a column names.
+    pub(crate) fn contents(&self) -> impl Iterator<Item = ContentId> {
+        let running = self.runs.iter().chain(self.previous.iter()).map(|(version, _)| version.content);
+        let worked = self.worked.iter().map(|((_, version), _)| version.content);
+        running.chain(worked).chain(self.failed.iter().chain(self.doubted.iter()).map(|(content, _)| *content))
     }
 
     /// See [`Column::toggle`].

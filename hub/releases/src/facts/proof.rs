@@ -1,13 +1,11 @@
-//! Lists the changes that have passed a trial nowhere. Those are few, whereas the proven ones grow with the fleet.
-
-use std::collections::BTreeMap;
+//! Lists the changes of releases that have passed a trial nowhere. Those are few, whereas the proven ones grow with the fleet.
 
 use imbl::OrdSet;
 use imbl::ordset::DiffItem;
 use serde::{Deserialize, Serialize};
 
 use super::clusters::{Cluster, Clusters, Union};
-use super::content::{Cell, Cells, ContentId, Contents, Field, Value};
+use super::content::{Cell, Cells, ContentId, Contents, Field, Value, receivers};
 
 /// A value of a field, or its absence.
 pub type Change = (Field, Option<Value>);
@@ -15,10 +13,12 @@ pub type Change = (Field, Option<Value>);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Proof {
     untried: OrdSet<Change>,
-    /// The untried values that only one cluster has ever had, such as its name. A rule reads only those of its clusters.
+    /// The untried values that only one cluster has, such as its name. A rule reads only those of its clusters.
     private: OrdSet<(Cluster, Cell)>,
     /// The fields that no cluster has lacked yet. Their absence becomes untried when one does.
     universal: OrdSet<Field>,
+    /// Whether there has been any content. The first one gives the universal fields.
+    has_content: bool,
     /// A passed trial proves the absence of every field that is invented later.
     has_passed: bool,
 }
@@ -29,6 +29,7 @@ pub struct ProofRow {
     untried: Vec<Change>,
     private: Vec<(Cluster, Cell)>,
     universal: Vec<Field>,
+    has_content: bool,
     has_passed: bool,
 }
 
@@ -47,52 +48,49 @@ impl Proof {
     }
 
     fn private_in(&self, contents: &Contents, id: ContentId, among: &Clusters) -> Vec<(Cluster, Cell)> {
-        if self.private.is_empty() {
-            return Vec::new();
-        }
-        let own = among
-            .iter()
-            .flat_map(|cluster| self.private.range((cluster, (0, 0))..=(cluster, (Field::MAX, Value::MAX))));
-        own.filter(|(_, cell)| contents.has_cell(id, cell)).copied().collect()
+        let Some((first, last)) = among.min().zip(among.max()) else { return Vec::new() };
+        let own = self.private.range((first, (0, 0))..=(last, (Field::MAX, Value::MAX)));
+        own.filter(|(cluster, cell)| among.contains(*cluster) && contents.has_cell(id, cell)).copied().collect()
     }
 
     /// Call it before `contents` gets the cells for the clusters in `scope`.
-    pub(crate) fn introduce(&mut self, contents: &Contents, scope: &Clusters, cells: &Cells) {
-        let mut present: BTreeMap<Field, Clusters> = BTreeMap::new();
-        let mut users = contents.users();
-        for ((field, value), clusters) in cells {
-            *present.entry(*field).or_default() |= clusters;
-            self.introduce_value(contents, (*field, *value), clusters);
-        }
-        present.values().for_each(|clusters| users |= clusters);
-        users &= scope;
-        if contents.is_empty() {
-            self.universal = present.keys().copied().collect();
+    pub(crate) fn note_absences(&mut self, contents: &Contents, scope: &Clusters, cells: &Cells) {
+        let users = (contents.users() | receivers(cells)) & scope;
+        if !std::mem::replace(&mut self.has_content, true) {
+            self.universal = cells.keys().map(|(field, _)| *field).collect();
         }
         for field in self.universal.clone() {
-            if !present.get(&field).map_or(users.is_empty(), |clusters| users.is_subset(clusters)) {
+            let values = cells.range((field, Value::MIN)..=(field, Value::MAX)).map(|(_, clusters)| &*clusters.0);
+            if !values.clone().any(|clusters| users.is_subset(clusters)) && !users.is_subset(&values.union()) {
                 self.universal.remove(&field);
                 self.untried.insert((field, None));
             }
         }
         if !self.has_passed {
-            let optional = present.into_keys().filter(|field| !self.universal.contains(field));
+            let optional = cells.keys().map(|(field, _)| *field).filter(|field| !self.universal.contains(field));
             self.untried.extend(optional.map(|field| (field, None)));
         }
     }
 
-    fn introduce_value(&mut self, contents: &Contents, cell: Cell, clusters: &Clusters) {
-        let only = if clusters.len() == 1 { clusters.min() } else { None };
-        let is_shared = match (contents.last_holder(&cell), only) {
-            (None, Some(cluster)) => {
-                self.private.insert((cluster, cell));
-                false
-            }
-            (None, None) => true,
-            (Some(earlier), only) => only != Some(earlier) && self.private.remove(&(earlier, cell)).is_some(),
-        };
-        if is_shared {
-            self.untried.insert((cell.0, Some(cell.1)));
+    pub(crate) fn add_untried(&mut self, sole_holder: Option<Cluster>, cell: Cell) {
+        match sole_holder {
+            Some(cluster) => _ = self.private.insert((cluster, cell)),
+            None => _ = self.untried.insert((cell.0, Some(cell.1))),
+        }
+    }
+
+    /// Removes the cell if it is an untried value of this cluster alone, and says whether it was.
+    pub(crate) fn take_private(&mut self, sole_holder: Option<Cluster>, cell: Cell) -> bool {
+        sole_holder.is_some_and(|cluster| self.private.remove(&(cluster, cell)).is_some())
+    }
+
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&Cell) -> bool) {
+        for entry in self.private.clone().iter().filter(|(_, cell)| !keeps(cell)) {
+            self.private.remove(entry);
+        }
+        let is_gone = |(field, value): &&Change| value.is_some_and(|value| !keeps(&(*field, value)));
+        for change in self.untried.clone().iter().filter(is_gone) {
+            self.untried.remove(change);
         }
     }
 
@@ -110,18 +108,20 @@ impl Proof {
     }
 
     pub(crate) fn row_since(&self, earlier: &Self) -> Option<ProofRow> {
-        let untried = difference(&earlier.untried, &self.untried);
-        let universal = difference(&earlier.universal, &self.universal);
-        let private = difference(&earlier.private, &self.private);
-        let is_same =
-            untried.is_empty() && private.is_empty() && universal.is_empty() && self.has_passed == earlier.has_passed;
-        (!is_same).then_some(ProofRow { untried, private, universal, has_passed: self.has_passed })
+        (self != earlier).then(|| ProofRow {
+            untried: difference(&earlier.untried, &self.untried),
+            private: difference(&earlier.private, &self.private),
+            universal: difference(&earlier.universal, &self.universal),
+            has_content: self.has_content,
+            has_passed: self.has_passed,
+        })
     }
 
     pub(crate) fn store(&mut self, row: &ProofRow) {
         toggle(&mut self.untried, &row.untried);
         toggle(&mut self.private, &row.private);
         toggle(&mut self.universal, &row.universal);
+        self.has_content = row.has_content;
         self.has_passed = row.has_passed;
     }
 }

@@ -9,7 +9,7 @@ use super::column::Column;
 use super::content::{ContentId, Field};
 use crate::policy::{Declaration, Stage};
 
-/// A release's position among those of its application.
+/// Counts the releases of one application.
 pub type Number = usize;
 /// Counts the heads that the hub has accepted.
 pub type Commit = u64;
@@ -19,14 +19,14 @@ pub struct Release {
     pub number: Number,
     pub commit: Commit,
     pub declaration: Arc<Declaration>,
+    /// No other release has this id. The content is rendered again for a cluster that enters a stage.
+    pub content: ContentId,
     pub marks: Marks,
 }
 
 /// The part of a release that can change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marks {
-    /// It is rendered again for a cluster that enters a stage.
-    pub content: ContentId,
     pub branch: Branch,
     pub waves: Vec<WaveMark>,
     pub stages: Vec<StageMark>,

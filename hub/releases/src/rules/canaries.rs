@@ -49,7 +49,7 @@ fn repaired(turn: Turn<'_>, changed: &Clusters) -> Clusters {
 pub(crate) fn confirm(turn: Turn<'_>, next: &mut Application, updated: &Clusters) {
     let canaries = updated & &*turn.mark().canaries.0;
     if !canaries.is_empty() {
-        next.release_mut(turn.release.number).marks.waves[turn.index].updated =
+        next.releases.edit(turn.release.number).marks.waves[turn.index].updated =
             (canaries | &*turn.mark().updated.0).into();
     }
 }

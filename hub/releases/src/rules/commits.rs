@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::owners;
+use super::turn::Scene;
+use super::{memory, owners};
 use crate::facts::{
-    Application, Branch, Cells, Changes, Clusters, Column, Commit, ContentId, Hub, Labels, Marks, Release, Shared,
+    Application, Branch, Cell, Cells, Changes, Clusters, Column, Commit, Hub, Labels, Marks, Release, Shared,
     StageMark, WaveMark,
 };
 use crate::policy::{Declaration, Grouping, Selector};
@@ -30,6 +31,11 @@ pub trait Head {
 
     /// The application at a commit, for these clusters with today's labels. It is empty if the commit lacks the name.
     fn render(&self, name: &str, commit: Commit, clusters: &Clusters) -> Cells;
+
+    /// Tests lower it, so that short histories forget something.
+    fn remembered(&self) -> usize {
+        memory::REMEMBERED
+    }
 }
 
 /// Takes a new head, or a new rendering of the same files.
@@ -38,10 +44,25 @@ pub fn push(hub: &mut Hub, head: &impl Head) {
     hub.labels = resolve_labels(hub, head);
     for app in &mut hub.applications {
         if !app.has_defect() {
-            let moved = place(app, &hub.labels, head);
-            release(app, moved, head);
+            let before = app.clone();
+            let moved = place(app, &hub.labels);
+            let mut cells = Vec::new();
+            if !moved.is_empty() {
+                cells = app.rerender(&moved, |release| head.render(&release.declaration.name, release.commit, &moved));
+            }
+            cells.extend(release(app, moved, head));
+            app.note_values(&before, cells);
         }
-        mark_reverts(app, head);
+        for release in app.releases.clone().iter() {
+            set_branch(app, release, if head.includes(release.commit) { Branch::Included } else { Branch::Removed });
+        }
+    }
+    for id in 0..hub.applications.len() {
+        let mut next = hub.applications[id].clone();
+        // No rule of memory reads the time.
+        memory::forget(&Scene::new(hub, &hub.applications[id], 0), &mut next, head.remembered());
+        mark_reverts(&mut next);
+        hub.applications[id] = next;
     }
 }
 
@@ -60,57 +81,47 @@ fn resolve_labels(hub: &Hub, head: &impl Head) -> Labels {
     Labels { selected: Arc::new(selected), groups: groups.collect() }
 }
 
-/// A cluster that enters a stage is new there, and the existing releases are rendered for it. Returns the clusters whose
-/// stage has changed.
-fn place(app: &mut Application, labels: &Labels, head: &impl Head) -> Clusters {
+/// Returns the clusters whose stage has changed. They are new there, and the existing releases must be rendered for them.
+fn place(app: &mut Application, labels: &Labels) -> Clusters {
     let mut stages = Column::default();
     for wave in app.header.declaration.waves.iter().rev() {
         stages.assign(wave.stage, labels.select(&wave.selector));
     }
     let mut difference = app.deployments.stage.clone();
     difference.toggle(&stages);
-    let moved = difference.all();
-    if moved.is_empty() {
-        return moved;
-    }
     app.deployments.stage = stages;
-    app.deployments.forget_history(&moved);
-    for release in app.releases.clone() {
-        let cells = head.render(&release.declaration.name, release.commit, &moved);
-        app.release_mut(release.number).marks.content = app.add_content(release.marks.content, &moved, &cells);
-    }
-    moved
+    difference.all()
 }
 
-fn release(app: &mut Application, moved: Clusters, head: &impl Head) {
+/// Returns the cells that differ from the release before.
+fn release(app: &mut Application, moved: Clusters, head: &impl Head) -> Vec<Cell> {
     let declaration = Arc::clone(&app.header.declaration);
-    let newest = app.releases.last().cloned();
-    let scope = match &newest {
+    let scope = match app.releases.last() {
         Some(newest) => moved | head.changed_since(&declaration.name, newest.commit),
         None => app.deployments.stage.all(),
     };
     let cells = head.render(&declaration.name, head.commit(), &(app.deployments.stage.all() & &scope));
-    let base = newest.map_or(ContentId::default(), |newest| newest.marks.content);
-    let content = app.add_content(base, &scope, &cells);
-    if content == base && app.live().last().is_some_and(|newest| head.includes(newest.commit)) {
-        return;
+    let (content, changed) = app.add_content(&scope, &cells);
+    if changed.is_empty() && app.live().last().is_some_and(|newest| head.includes(newest.commit)) {
+        return changed;
     }
     let marks = Marks {
-        content,
         branch: Branch::Included,
         waves: vec![WaveMark::default(); declaration.waves.len()],
         stages: vec![StageMark::default(); declaration.stage_count()],
     };
-    app.releases.push(Arc::new(Release { number: app.releases.len(), commit: head.commit(), declaration, marks }));
+    let number = app.releases.next_number();
+    app.releases.push(Arc::new(Release { number, commit: head.commit(), declaration, content, marks }));
+    changed
 }
 
 /// A release is reverted if the newest one sets a field back to a value that it had before that release.
-fn mark_reverts(app: &mut Application, head: &impl Head) {
-    let Some(newest) = app.releases.last().map(|release| release.marks.content) else { return };
+fn mark_reverts(app: &mut Application) {
+    let Some(newest) = app.releases.last().map(|release| release.content) else { return };
     // For each field, the clusters in which no release so far has the newest value.
     let mut unprecedented: Option<Changes> = None;
-    for release in app.releases.clone() {
-        let mut changes = app.contents.changes(release.marks.content, newest);
+    for release in app.releases.clone().iter() {
+        let mut changes = app.contents.changes(release.content, newest);
         let mut is_set_back = false;
         if let Some(earlier) = &mut unprecedented {
             for (field, clusters) in &mut changes {
@@ -120,13 +131,14 @@ fn mark_reverts(app: &mut Application, head: &impl Head) {
             }
         }
         unprecedented = Some(changes);
-        let branch = match head.includes(release.commit) {
-            false => Branch::Removed,
-            true if is_set_back => Branch::Reverted,
-            true => Branch::Included,
-        };
-        if branch != release.marks.branch {
-            app.release_mut(release.number).marks.branch = branch;
+        if is_set_back && release.marks.branch == Branch::Included {
+            set_branch(app, release, Branch::Reverted);
         }
+    }
+}
+
+fn set_branch(app: &mut Application, release: &Release, branch: Branch) {
+    if branch != release.marks.branch {
+        app.releases.edit(release.number).marks.branch = branch;
     }
 }

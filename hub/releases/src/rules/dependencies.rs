@@ -1,7 +1,9 @@
 //! Rule 8: a dependency must work, and have its change of the same commit. `until: current` adds its earlier changes.
 
+use std::sync::Arc;
+
 use super::turn::Turn;
-use crate::facts::{Application, Branch, Clusters, Site, Union, Verdict};
+use crate::facts::{Application, Branch, Clusters, Commit, Release, Site, Union, Verdict};
 use crate::policy::Dependency;
 
 /// Those of the clusters that wait for a dependency.
@@ -22,11 +24,16 @@ fn waiting_for(turn: Turn<'_>, dependency: &Dependency, among: &Clusters) -> Clu
 
 fn ready(turn: Turn<'_>, dependency: &Dependency, other: &Application, among: &Clusters) -> Clusters {
     let working = among & other.deployments.with_verdict(Verdict::Passing);
-    let mut on_branch = other.live().iter().filter(|release| release.marks.branch != Branch::Removed);
-    match on_branch.rfind(|release| release.commit <= turn.release.commit) {
+    match as_of(other, turn.release.commit) {
         Some(due) if dependency.until_current || due.commit == turn.release.commit => {
-            other.releases[due.number..].iter().map(|release| other.running(release.marks.content, &working)).union()
+            other.releases.since(due.number).iter().map(|release| other.running(release.content, &working)).union()
         }
         _ => working,
     }
+}
+
+/// The application's newest release up to this commit.
+pub(crate) fn as_of(app: &Application, commit: Commit) -> Option<&Release> {
+    let on_branch = app.live().iter().filter(|release| release.marks.branch != Branch::Removed);
+    on_branch.map(Arc::as_ref).rfind(|release| release.commit <= commit)
 }

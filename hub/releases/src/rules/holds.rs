@@ -1,7 +1,7 @@
 //! Rule 5: the one list of reasons for which a cluster does not start a release.
 
 use super::turn::{Scene, Turn};
-use super::{dependencies, doubt, evidence, restore, stops};
+use super::{dependencies, doubt, evidence, recovery, stops};
 use crate::facts::{Application, Branch, Cluster, Clusters, Site, Standing, Union, Verdict};
 
 /// Why a cluster does not run the newest release. A hold that names a cluster waits for that cluster.
@@ -80,7 +80,7 @@ pub(crate) fn of_absent_clusters(turn: Turn<'_>, among: Clusters) -> Holds {
         holds.add(Hold::Defect, Clusters::clone);
     }
     holds.add(Hold::Offline, |free| free - scene.sites(Site::Online));
-    holds.add(Hold::Recovery, |free| restore::held(scene.hub, scene.app, free));
+    holds.add(Hold::Recovery, |free| recovery::held(scene.hub, scene.app, free));
     holds.add(Hold::Suspended, |free| free & scene.sites(Site::Suspended));
     if !turn.stage().passes_freezes {
         holds.add(Hold::Frozen, |free| free & scene.sites(Site::Frozen));

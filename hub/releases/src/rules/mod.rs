@@ -3,8 +3,7 @@
 //! | Module | Rule |
 //! |---|---|
 //! | [`owners`] | 9: names and owners come from Git's head |
-//! | [`commits`] | 1: every change is a release |
-//! | [`restore`] | 10: a restore adopts, and asks |
+//! | `recovery` | 10: the clusters that wait after a restore |
 //! | `suspects` | 8: what belongs together is declared; who can be the cause of a failure |
 //! | `turn` | One release at one of its waves, which is what the following rules are about |
 //! | `dependencies` | 8: the order of updates |
@@ -16,6 +15,9 @@
 //! | `pipeline` | 2: waves are a pipeline |
 //! | `trials` | 3 and 6: when a trial passes or fails, and when that fails its release |
 //! | `target` | 5 and 6: a cluster moves forward, and only a rollback moves it back |
+//! | [`memory`] | 1: what an application forgets |
+//! | [`commits`] | 1: every change is a release |
+//! | [`restore`] | 10: a restore adopts, and asks |
 
 pub(crate) mod canaries;
 pub mod commits;
@@ -23,8 +25,10 @@ pub(crate) mod dependencies;
 pub(crate) mod doubt;
 pub(crate) mod evidence;
 pub mod holds;
+pub mod memory;
 pub mod owners;
 pub(crate) mod pipeline;
+pub(crate) mod recovery;
 pub mod restore;
 pub(crate) mod stops;
 pub(crate) mod suspects;

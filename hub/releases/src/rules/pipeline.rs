@@ -16,7 +16,7 @@ pub(crate) fn next_step(scene: &Scene<'_>) -> Option<(Number, usize, WaveMark)> 
 
 /// Whether a newer release has begun this wave. One whose policy lacks the wave needs only to have begun the stage.
 pub(crate) fn is_overtaken(turn: Turn<'_>) -> bool {
-    turn.app().releases[turn.release.number + 1..].iter().rev().any(|newer| {
+    turn.app().releases.since(turn.release.number + 1).iter().rev().any(|newer| {
         let policy = &newer.declaration;
         let first_of_stage = || policy.waves.iter().position(|wave| wave.stage == turn.wave().stage);
         let index = policy.position_of(turn.wave()).or_else(first_of_stage);

@@ -94,7 +94,7 @@ pub(crate) fn fail_releases(scene: &Scene<'_>, next: &mut Application) {
         let standing = if turn.wave().rolls_back { Standing::RolledBack } else { Standing::Failed };
         // Whatever comes next is tried in the first wave, so a failure there has no suspects to hold.
         let cause = Cause::Failure(if turn.index == 0 { Column::default() } else { suspect_changes(turn, clusters) });
-        next.release_mut(release.number).marks.stages[stage].standing = standing;
+        next.releases.edit(release.number).marks.stages[stage].standing = standing;
         next.header_mut().stops.push(Stop { stage, release: release.number, cause, lifted_from: None });
     }
 }

@@ -103,7 +103,7 @@ impl<'a> Turn<'a> {
     }
 
     pub(crate) fn content(self) -> ContentId {
-        self.release.marks.content
+        self.release.content
     }
 
     pub(crate) fn version(self) -> Version {
@@ -166,10 +166,16 @@ impl<'a> Turn<'a> {
     /// The same wave in older releases, newest first.
     pub(crate) fn older(self) -> impl Iterator<Item = Self> {
         let releases = self.app().live().iter().rev().filter(move |release| release.number < self.release.number);
-        releases.filter_map(move |release| {
-            let index = release.declaration.position_of(self.wave())?;
-            Some(Self { release, index, ..self })
-        })
+        releases.filter_map(move |release| self.in_release(release))
+    }
+
+    /// The same wave in newer releases.
+    pub(crate) fn newer(self) -> impl Iterator<Item = Self> {
+        self.app().releases.since(self.release.number + 1).iter().filter_map(move |release| self.in_release(release))
+    }
+
+    fn in_release(self, release: &'a Release) -> Option<Self> {
+        Some(Self { release, index: release.declaration.position_of(self.wave())?, ..self })
     }
 
     fn previous(self) -> Option<Self> {

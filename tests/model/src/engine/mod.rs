@@ -35,7 +35,8 @@ fn require(is_same: bool, otherwise: &'static str) -> Agreement {
 }
 
 impl Engine {
-    pub fn push(&mut self, head: &Rc<Commit>, renderer: Value) {
+    pub fn push(&mut self, head: &Rc<Commit>, renderer: Value, remembered: usize) {
+        self.git.remembered = remembered;
         self.git.push(head, renderer);
         commits::push(&mut self.leader, &self.git);
     }
@@ -143,8 +144,10 @@ impl Engine {
 
     fn compare_facts(&self, expected: &App) -> Agreement {
         let app = &self.leader.applications[expected.id];
-        require(app.releases.len() == expected.releases.len(), "the engine has other releases")?;
-        for (release, expected) in app.releases.iter().zip(&expected.releases) {
+        let numbers = app.releases.iter().map(|release| release.number);
+        require(numbers.eq(expected.kept().map(|release| release.number)), "the engine has other releases")?;
+        require(app.header.stops.len() == expected.stops.len(), "the engine has other stops")?;
+        for (release, expected) in app.releases.iter().zip(expected.kept()) {
             let mut waves = release.marks.waves.iter().zip(&expected.waves);
             let is_same = waves.all(|(mark, expected)| {
                 mark.progress as u8 == expected.progress as u8

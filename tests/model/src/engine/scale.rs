@@ -1,17 +1,20 @@
 //! Runs the engine alone on a large fleet, with a leader, encoded rows and one replica.
 //!
-//! Each application has an image, a value for each of 20 regions and a value for each cluster. Its waves are one canary, one
-//! region, and the rest with a tenth of the fleet at a time. Each round, a hundredth of the fleet reports.
+//! Each application has an image, 2,000 fields that never change, a value for each of 20 regions and a value for each
+//! cluster. Its waves are one canary, one region, and the rest with a tenth of the fleet at a time. Each round, a hundredth of
+//! the fleet reports.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_releases::facts::{Cells, Clusters, Flag, Site, Verdict};
+use hub_releases::facts::{Cell, Cells, Clusters, Flag, Shared, Site, Verdict};
 use hub_releases::policy::{Declaration, Grouping, Sample, Selector, Wave};
 use hub_releases::rules::commits::{self, Head};
 use hub_releases::{Hub, reports, rows};
 
 const REGIONS: u32 = 20;
+const CONSTANT_FIELDS: u64 = 2_000;
 const FIRST_REGION: &str = "first region";
 
 /// The cost of one commit, from its push until the fleet is at rest.
@@ -35,9 +38,10 @@ pub struct Fleet {
     now_secs: u64,
 }
 
-/// Each commit changes the image of every application.
 struct Git {
     commit: u64,
+    /// The commits that have changed the image of every application.
+    images: Vec<u64>,
     clusters: Clusters,
     declarations: Vec<Arc<Declaration>>,
 }
@@ -54,15 +58,38 @@ impl Fleet {
             let name = format!("app{number}");
             Arc::new(Declaration { name, objects: [number].into(), waves: waves.clone(), ..Declaration::default() })
         });
-        let git = Git { commit: 0, clusters: (0..clusters).collect(), declarations: declarations.collect() };
-        let mut leader = Hub::default();
-        leader.sites.set(Site::Managed, git.clusters.clone());
-        leader.sites.set(Site::Online, git.clusters.clone());
-        Self { leader, logged: Hub::default(), replica: Hub::default(), git, now_secs: 0 }
+        let git = Git {
+            commit: 0,
+            images: Vec::new(),
+            clusters: (0..clusters).collect(),
+            declarations: declarations.collect(),
+        };
+        Self { leader: Hub::default(), logged: Hub::default(), replica: Hub::default(), git, now_secs: 0 }
     }
 
-    /// Pushes a commit, and plans until nothing more happens.
+    /// Pushes a new image.
     pub fn release(&mut self) -> Result<Cost, Box<dyn std::error::Error>> {
+        self.git.images.push(self.git.commit + 1);
+        self.push()
+    }
+
+    /// Declares one more cluster.
+    pub fn join(&mut self) -> Result<Cost, Box<dyn std::error::Error>> {
+        self.git.clusters.insert(u32::try_from(self.git.clusters.len())?);
+        self.push()
+    }
+
+    /// The size of the replica's state as rows. It fails unless they rebuild that state.
+    pub fn snapshot_bytes(&self) -> Result<usize, Box<dyn std::error::Error>> {
+        let mut rebuilt = Hub::default();
+        let bytes = replicate(&rows::between(&rebuilt, &self.replica), &mut rebuilt)?;
+        if rebuilt == self.replica { Ok(bytes) } else { Err("the snapshot differs from the state".into()) }
+    }
+
+    /// Plans until nothing more happens.
+    fn push(&mut self) -> Result<Cost, Box<dyn std::error::Error>> {
+        self.leader.sites.set(Site::Managed, self.git.clusters.clone());
+        self.leader.sites.set(Site::Online, self.git.clusters.clone());
         let mut cost = Cost::default();
         let began = Instant::now();
         self.git.commit += 1;
@@ -80,11 +107,7 @@ impl Fleet {
                 Some(at) => at,
                 None => break,
             };
-            let mut entry = Vec::new();
-            ciborium::into_writer(&changes, &mut entry)?;
-            cost.log_bytes += entry.len();
-            let changes: Vec<rows::Row> = ciborium::from_reader(&*entry)?;
-            changes.iter().for_each(|row| rows::store(&mut self.replica, row));
+            cost.log_bytes += replicate(&changes, &mut self.replica)?;
         }
         cost.rollout = began.elapsed() - cost.push;
         Ok(cost)
@@ -94,7 +117,8 @@ impl Fleet {
     #[must_use]
     pub fn is_current(&self) -> bool {
         let is_current = self.replica.applications.iter().all(|app| {
-            let updated = app.deployments.runs.select(|version| version.release == Some(app.releases.len() - 1));
+            let updated =
+                app.deployments.runs.select(|version| version.release == Some(app.releases.next_number() - 1));
             updated & app.deployments.flags.get(&Flag::Passed) == self.git.clusters
         });
         is_current && self.replica == self.leader
@@ -107,6 +131,19 @@ impl Fleet {
             reports::verdict(app, &started, Verdict::Passing);
         }
     }
+}
+
+/// Returns the size of the log entry.
+fn replicate(changes: &[rows::Row], replica: &mut Hub) -> Result<usize, Box<dyn std::error::Error>> {
+    let mut entry = Vec::new();
+    ciborium::into_writer(changes, &mut entry)?;
+    ciborium::from_reader::<Vec<rows::Row>, _>(&*entry)?.iter().for_each(|row| rows::store(replica, row));
+    Ok(entry.len())
+}
+
+/// Spreads a number over 64 bits, as the digest of a real name or value is.
+fn digest(number: u64) -> u64 {
+    (number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 impl Head for Git {
@@ -131,16 +168,20 @@ impl Head for Git {
         Vec::new()
     }
 
-    fn changed_since(&self, _: &str, _: u64) -> Clusters {
-        self.clusters.clone()
+    fn changed_since(&self, _: &str, commit: u64) -> Clusters {
+        if self.images.last() > Some(&commit) { self.clusters.clone() } else { Clusters::new() }
     }
 
     fn render(&self, _: &str, commit: u64, clusters: &Clusters) -> Cells {
-        let mut cells = Cells::from([((0, commit), clusters.clone())]);
+        let mut variables: BTreeMap<Cell, Clusters> = BTreeMap::new();
         for cluster in clusters {
-            cells.entry((1, (cluster % REGIONS).into())).or_default().insert(cluster);
-            cells.entry((2, cluster.into())).or_default().insert(cluster);
+            variables.entry((1, (cluster % REGIONS).into())).or_default().insert(cluster);
+            variables.entry((2, cluster.into())).or_default().insert(cluster);
         }
-        cells
+        let all = Shared::from(clusters.clone());
+        let image = (0, self.images.partition_point(|changed| *changed <= commit) as u64);
+        let common = (3..3 + CONSTANT_FIELDS).map(|field| (field, 0)).chain([image]).map(|cell| (cell, all.clone()));
+        let cells = common.chain(variables.into_iter().map(|(cell, own)| (cell, own.into())));
+        cells.map(|((field, value), clusters)| ((digest(field), digest(value)), clusters)).collect()
     }
 }

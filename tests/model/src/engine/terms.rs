@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hub_releases::commands::Command;
-use hub_releases::facts::{Cells, Clusters, Metrics, Verdict};
+use hub_releases::facts::{Cell, Cells, Clusters, Metrics, Verdict};
 use hub_releases::policy::{Declaration, Dependency, Grouping, Sample, Selector, Wave};
 use hub_releases::rules::commits::Head;
 use hub_releases::rules::holds::Hold;
@@ -30,13 +30,13 @@ fn grouping(labels: &[Label]) -> Option<Grouping> {
 }
 
 pub(super) fn cells(contents: impl IntoIterator<Item = (u32, Content)>) -> Cells {
-    let mut cells = Cells::new();
+    let mut cells: BTreeMap<Cell, Clusters> = BTreeMap::new();
     for (cluster, content) in contents {
         for (field, value) in (0..).zip(content).filter(|(_, value)| *value != 0) {
             cells.entry((field, value.into())).or_default().insert(cluster);
         }
     }
-    cells
+    cells.into_iter().map(|(cell, clusters)| (cell, clusters.into())).collect()
 }
 
 pub(super) fn declaration(declaration: &terms::Declaration) -> Arc<Declaration> {
@@ -139,6 +139,7 @@ pub(super) struct Git {
     head: Rc<Commit>,
     declarations: Vec<Arc<Declaration>>,
     renderer: Value,
+    pub(super) remembered: usize,
 }
 
 impl Git {
@@ -174,6 +175,10 @@ impl Head for Git {
 
     fn group(&self, grouping: &Grouping) -> Vec<Clusters> {
         labels(&grouping.0).into_iter().map(|label| self.matching(&[label])).collect()
+    }
+
+    fn remembered(&self) -> usize {
+        self.remembered
     }
 
     fn changed_since(&self, _: &str, _: u64) -> Clusters {

@@ -40,6 +40,8 @@ pub struct Checker {
     pub history: Vec<Rc<Pushed>>,
     /// The first one.
     pub breach: Option<Breach>,
+    /// The hub remembers at least so many releases, and so many stops.
+    pub remembered: usize,
     sites: Vec<Site>,
     /// By application.
     ledgers: Vec<Ledger>,

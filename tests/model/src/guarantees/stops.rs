@@ -8,8 +8,8 @@ impl Update<'_> {
     pub(super) fn respects_stops(self) -> Finding {
         self.has_nothing_reverted()?;
         let stage = self.wave().stage;
-        let in_force =
-            self.ledger().stopped.iter().filter(|stopped| stopped.allowed.iter().all(|commit| *commit > self.commit));
+        let recent = self.ledger().stopped.iter().rev().take(self.checker.remembered);
+        let in_force = recent.filter(|stopped| stopped.allowed.iter().all(|commit| *commit > self.commit));
         for stopped in in_force.filter(|stopped| Some(self.commit) > stopped.base) {
             if stopped.failed_in.is_some() {
                 let is_same = stopped.commit == self.commit
@@ -38,7 +38,8 @@ impl Update<'_> {
             "a removed commit goes on",
         )?;
         let wanted = head.content(self.id, self.cluster);
-        let known = (self.checker.relabelled_at[self.cluster]..self.commit)
+        let oldest = (head.commit.number + 1).saturating_sub(self.checker.remembered);
+        let known = (self.checker.relabelled_at[self.cluster].max(oldest)..self.commit)
             .filter(|commit| !self.checker.lost_commits.contains(commit));
         let earlier: Vec<Content> =
             known.filter_map(|commit| self.checker.deployable(commit, self.id, self.cluster)).collect();

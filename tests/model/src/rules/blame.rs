@@ -14,7 +14,7 @@ impl Hub {
     /// Counts time for the trials of connected clusters. A count stops at the longest time that a rule asks for.
     pub fn elapse(&mut self, secs: u32) {
         for id in 0..self.apps.len() {
-            let turns = self.apps[id].live().iter().flat_map(|release| self.turns(&self.apps[id], release));
+            let turns = self.apps[id].live().flat_map(|release| self.turns(&self.apps[id], release));
             let longest_secs = turns.map(Turn::own_soak_secs).max().unwrap_or(0);
             for cluster in self.clusters() {
                 let app = &self.apps[id];
@@ -141,6 +141,6 @@ impl App {
     /// Whether this release or a newer one has finished the stage.
     #[must_use]
     pub fn has_finished(&self, number: usize, stage: Stage) -> bool {
-        self.releases[number..].iter().any(|release| release.has_finished(stage) && release.is_open(stage))
+        self.kept().any(|release| release.number >= number && release.has_finished(stage) && release.is_open(stage))
     }
 }

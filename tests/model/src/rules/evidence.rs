@@ -74,9 +74,11 @@ impl Turn<'_> {
         self.hub.follows(Rule::MetricGates) && self.standards(cluster).any(|turn| turn.wave().has_metric_gate)
     }
 
-    /// The fields whose values have passed nowhere.
+    /// The fields whose values a release has, and that have passed nowhere.
     fn untried(self, content: Content) -> impl Iterator<Item = Field> {
-        let is_new = move |field: &Field| !self.app.proven.contains(&(*field, content[*field]));
+        let is_new = move |field: &Field| {
+            !self.app.proven.contains(&(*field, content[*field])) && self.app.is_released(*field, content[*field])
+        };
         (0..FIELDS).filter(move |field| is_new(field) && self.hub.follows(Rule::OneFirst))
     }
 

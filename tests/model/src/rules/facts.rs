@@ -8,6 +8,8 @@ use super::*;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Hub {
     pub switched_off: Option<Rule>,
+    /// How many releases an application remembers at least.
+    pub remembered: usize,
     pub head: Rc<Commit>,
     pub renderer: Value,
     pub sites: Vec<Site>,
@@ -38,6 +40,7 @@ pub struct Release {
     pub contents: Vec<Content>,
     pub waves: Vec<WaveMark>,
     pub stages: Vec<StageMark>,
+    pub is_forgotten: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -134,9 +137,16 @@ pub struct Trial {
 }
 
 impl App {
-    #[must_use]
-    pub fn live(&self) -> &[Release] {
-        &self.releases[self.first_release..]
+    pub fn kept(&self) -> impl DoubleEndedIterator<Item = &Release> {
+        self.releases.iter().filter(|release| !release.is_forgotten)
+    }
+
+    pub fn live(&self) -> impl DoubleEndedIterator<Item = &Release> {
+        self.kept().filter(|release| release.number >= self.first_release)
+    }
+
+    pub(super) fn is_released(&self, field: Field, value: Value) -> bool {
+        value == 0 || self.kept().any(|release| release.contents.iter().any(|content| content[field] == value))
     }
 
     #[must_use]

@@ -7,6 +7,7 @@ mod blame;
 mod commands;
 mod evidence;
 mod facts;
+mod memory;
 mod pipeline;
 mod releases;
 mod stops;

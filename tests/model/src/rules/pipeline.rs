@@ -6,7 +6,7 @@ impl Hub {
     /// Changes one mark, and returns whether it found one to change. A wave that can pass does so before it takes more.
     pub(super) fn advance_a_wave(&mut self, id: usize) -> bool {
         let app = &self.apps[id];
-        let turns = || app.live().iter().rev().flat_map(|release| self.turns(app, release));
+        let turns = || app.live().rev().flat_map(|release| self.turns(app, release));
         let change = |turn: Turn| Some((turn.release.number, turn.index, turn.next_mark()?));
         let begun = turns().filter(|turn| turn.has_begun()).find_map(change);
         let Some((number, index, mark)) = begun.or_else(|| turns().find_map(change)) else { return false };
@@ -40,7 +40,7 @@ impl Turn<'_> {
 
     /// Whether a newer release has begun this wave. One whose policy lacks the wave needs only to have begun the stage.
     pub(super) fn is_overtaken(self) -> bool {
-        self.app.releases[self.release.number + 1..].iter().any(|newer| {
+        self.app.kept().filter(|newer| newer.number > self.release.number).any(|newer| {
             let turns = || self.hub.turns(self.app, newer).filter(|turn| turn.wave().stage == self.wave().stage);
             let same = turns().find(|turn| self.is_named_like(turn.wave()));
             same.or_else(|| turns().next()).is_some_and(Turn::has_begun)

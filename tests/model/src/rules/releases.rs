@@ -11,6 +11,7 @@ impl Hub {
         self.renderer = renderer;
         for app in &mut self.apps {
             app.has_defect = false;
+            app.proven = app.proven.iter().copied().filter(|(field, value)| app.is_released(*field, *value)).collect();
             app.declaration = Rc::new(Declaration { settings: Vec::new(), ..(*app.declaration).clone() });
         }
         for declaration in &head.applications {
@@ -25,6 +26,7 @@ impl Hub {
                 self.release(id);
             }
         }
+        (0..self.apps.len()).for_each(|id| self.forget(id));
     }
 
     fn find(&self, declaration: &Declaration) -> Option<usize> {
@@ -78,7 +80,7 @@ impl Hub {
             true => newest.contents == contents,
             false => newest.declaration.settings == app.declaration.settings,
         };
-        if app.live().last().is_some_and(|newest| is_same(newest) && self.is_on_branch(newest)) {
+        if app.live().next_back().is_some_and(|newest| is_same(newest) && self.is_on_branch(newest)) {
             return;
         }
         let waves = &app.declaration.waves;
@@ -89,6 +91,7 @@ impl Hub {
             contents,
             waves: vec![WaveMark::default(); waves.len()],
             stages: vec![StageMark::default(); waves.last().map_or(0, |wave| wave.stage + 1)],
+            is_forgotten: false,
         };
         self.apps[id].releases.push(release);
     }
@@ -97,13 +100,18 @@ impl Hub {
         release.commit == self.head.number || self.head.ancestors.contains(&release.commit)
     }
 
+    /// The application's newest release up to this commit.
+    pub(super) fn as_of<'a>(&self, app: &'a App, commit: usize) -> Option<&'a Release> {
+        app.live().rfind(|release| self.is_on_branch(release) && release.commit <= commit)
+    }
+
     /// Whether Git no longer has the release's commit, or has set one of its fields back to an earlier value.
     pub(super) fn is_reverted(&self, app: &App, release: &Release) -> bool {
         let newest = app.newest();
         let is_set_back = |cluster: Cluster| {
             changes(release.contents[cluster], newest.contents[cluster]).any(|field| {
                 let value = newest.contents[cluster][field];
-                app.releases[..release.number].iter().any(|earlier| earlier.contents[cluster][field] == value)
+                app.kept().any(|earlier| earlier.number < release.number && earlier.contents[cluster][field] == value)
             })
         };
         !self.is_on_branch(release) && self.follows(Rule::ForcePushes)
@@ -113,7 +121,7 @@ impl Hub {
     /// An object that Git's head declares is not deleted if it has been in several applications.
     #[must_use]
     pub fn may_delete(&self, app: &App, field: Field) -> bool {
-        let has_had = |app: &&App| app.releases.iter().any(|release| release.declaration.declares(field));
+        let has_had = |app: &&App| app.kept().any(|release| release.declaration.declares(field));
         let is_declared = self.head.applications.iter().any(|declaration| declaration.declares(field));
         let is_own = app.declaration.declares(field) && self.apps.iter().filter(has_had).count() <= 1;
         is_own || !is_declared || !self.follows(Rule::Owners)

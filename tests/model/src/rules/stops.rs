@@ -4,7 +4,7 @@ use super::*;
 
 impl Hub {
     pub(super) fn fail_releases(&mut self, id: usize) {
-        for number in self.apps[id].first_release..self.apps[id].releases.len() {
+        for number in Vec::from_iter(self.apps[id].live().map(|release| release.number)) {
             let app = &self.apps[id];
             let failure = self.turns(app, &app.releases[number]).find_map(|turn| Some((turn, turn.failure()?)));
             let Some((turn, clusters)) = failure else { continue };
@@ -31,8 +31,24 @@ impl App {
     /// The last release before `number` that has finished the stage, and is not withdrawn from it.
     #[must_use]
     pub fn base(&self, number: Number, stage: Stage) -> Option<Number> {
-        let earlier = &self.releases[..number];
-        earlier.iter().rposition(|release| release.has_finished(stage) && release.is_open(stage))
+        let mut earlier = self.kept().filter(|release| release.number < number);
+        earlier.rfind(|release| release.has_finished(stage) && release.is_open(stage)).map(|release| release.number)
+    }
+
+    fn clusters_from(&self, stage: Stage) -> impl Iterator<Item = Cluster> {
+        (0..self.deployments.len()).filter(move |cluster| self.deployments[*cluster].stage >= Some(stage))
+    }
+
+    /// The first release that has none of the changes that a person stopped.
+    pub(super) fn first_revert(&self, stop: &Stop, base: Option<Number>) -> Option<Number> {
+        let reverts = |release: &&Release| {
+            self.clusters_from(stop.stage).all(|cluster| {
+                let before = base.map_or(Content::default(), |base| self.releases[base].contents[cluster]);
+                changes(before, self.releases[stop.release].contents[cluster])
+                    .all(|field| release.contents[cluster][field] == before[field])
+            })
+        };
+        self.kept().filter(|release| release.number > stop.release).find(reverts).map(|release| release.number)
     }
 }
 
@@ -85,21 +101,12 @@ impl Turn<'_> {
 
     /// Whether Git has reverted all that a person stopped, for this stage and the later ones, and has not put it back.
     fn is_free_of(self, stop: &Stop, base: Option<Number>) -> bool {
-        let stopped = &self.app.releases[stop.release];
-        let base = base.map(|number| &self.app.releases[number]);
-        let clusters = || self.hub.clusters().filter(|cluster| self.deployment(*cluster).stage >= Some(stop.stage));
-        let reverts = |release: &Release| {
-            clusters().all(|cluster| {
-                let before = base.map_or(Content::default(), |base| base.contents[cluster]);
-                changes(before, stopped.contents[cluster])
-                    .all(|field| release.contents[cluster][field] == before[field])
-            })
-        };
         let is_stopped = |(field, value): (Field, Value)| {
-            let has = |release: &Release| release.contents.iter().any(|content| content[field] == value);
-            value != 0 && has(stopped) && !base.is_some_and(has)
+            let has = |number: Number| self.app.releases[number].contents.iter().any(|content| content[field] == value);
+            value != 0 && has(stop.release) && !base.is_some_and(has)
         };
-        let is_back = clusters().any(|cluster| self.content(cluster).into_iter().enumerate().any(is_stopped));
-        !is_back && self.app.releases[stop.release + 1..=self.release.number].iter().any(reverts)
+        let mut clusters = self.app.clusters_from(stop.stage);
+        let is_back = clusters.any(|cluster| self.content(cluster).into_iter().enumerate().any(is_stopped));
+        !is_back && self.app.first_revert(stop, base).is_some_and(|number| number <= self.release.number)
     }
 }

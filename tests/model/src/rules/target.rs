@@ -68,7 +68,7 @@ impl Hub {
     /// The release that the cluster's wave is working on, or else the last one that it has passed.
     fn forward(&self, app: &App, cluster: Cluster) -> Option<Move> {
         let current = app.deployments[cluster].release();
-        let newer = app.live().iter().rev().take_while(|release| Some(release.number) > current);
+        let newer = app.live().rev().take_while(|release| Some(release.number) > current);
         for turn in newer.filter_map(|release| self.turn_of(app, release, cluster)) {
             if !turn.has_begun() || turn.is_withdrawn() || !turn.has_passed() && turn.is_overtaken() {
                 continue;
@@ -97,7 +97,7 @@ impl Hub {
         if !(is_asked && is_reachable && turn.has_slot(cluster) && self.follows(Rule::Rollbacks)) {
             return None;
         }
-        let earlier = app.live().iter().take_while(|release| release.number < turn.release.number);
+        let earlier = app.live().take_while(|release| release.number < turn.release.number);
         let turns = earlier.filter_map(|release| self.turn_of(app, release, cluster));
         let passed = turns.filter(|turn| turn.has_passed() && turn.clearance_hold().is_none());
         let is_good = |version: &Version| {
@@ -113,7 +113,7 @@ impl Hub {
     #[must_use]
     pub fn clearance(&self, id: usize, release: usize, index: usize) -> Option<Hold> {
         let turn = Turn { hub: self, app: &self.apps[id], release: &self.apps[id].releases[release], index };
-        if turn.is_overtaken() { Some(Hold::Withdrawn) } else { turn.clearance_hold() }
+        if turn.release.is_forgotten || turn.is_overtaken() { Some(Hold::Withdrawn) } else { turn.clearance_hold() }
     }
 
     /// Why the cluster does not run the newest release, and the position of the wave at which that release stands.
@@ -197,13 +197,12 @@ impl Turn<'_> {
         let Some(other) = self.hub.apps.iter().find(|app| app.declaration.name == dependency.name) else {
             return false;
         };
-        let mut on_branch = other.live().iter().filter(|release| self.hub.is_on_branch(release));
-        let due = on_branch.rfind(|release| release.commit <= self.release.commit);
+        let due = self.hub.as_of(other, self.release.commit);
         let due = due.filter(|release| dependency.until_current || release.commit == self.release.commit);
         let is_behind = |place: Cluster| {
             let deployment = &other.deployments[place];
             let lacks = |number: usize| {
-                other.releases[number..].iter().all(|release| release.contents[place] != deployment.content())
+                other.kept().all(|release| release.number < number || release.contents[place] != deployment.content())
             };
             deployment.verdict() != Some(Verdict::Passing) || due.is_some_and(|release| lacks(release.number))
         };

@@ -104,10 +104,13 @@ impl<'a> Turn<'a> {
         wave.stage == self.wave().stage && wave.name == self.wave().name
     }
 
-    /// The same wave in older releases.
+    /// The same wave in all releases.
+    pub(super) fn same_wave(self) -> impl DoubleEndedIterator<Item = Self> {
+        let turn = move |release| self.hub.turns(self.app, release).find(|turn| self.is_named_like(turn.wave()));
+        self.app.live().filter_map(turn)
+    }
+
     pub(super) fn older(self) -> impl DoubleEndedIterator<Item = Self> {
-        let releases = self.app.releases[self.app.first_release..self.release.number].iter();
-        releases
-            .filter_map(move |release| self.hub.turns(self.app, release).find(|turn| self.is_named_like(turn.wave())))
+        self.same_wave().filter(move |turn| turn.release.number < self.release.number)
     }
 }

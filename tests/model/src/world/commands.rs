@@ -27,7 +27,7 @@ fn first_wave(release: &Release, stage: Stage) -> Option<usize> {
 
 /// The newest release that has arrived at the stage.
 fn arrived(app: &App, stage: Stage) -> Option<&Release> {
-    app.live().iter().rfind(|release| match first_wave(release, stage) {
+    app.live().rfind(|release| match first_wave(release, stage) {
         Some(0) => true,
         Some(index) => release.stages[stage].is_hotfix || release.waves[index - 1].progress == Progress::Passed,
         None => false,
@@ -35,7 +35,8 @@ fn arrived(app: &App, stage: Stage) -> Option<&Release> {
 }
 
 fn release_at(app: &App, commit: usize) -> Option<Number> {
-    app.live().iter().rfind(|release| release.commit <= commit).map(|release| release.number)
+    let release = app.releases[app.first_release..].iter().rfind(|release| release.commit <= commit)?;
+    (!release.is_forgotten).then_some(release.number)
 }
 
 impl World {
@@ -46,7 +47,7 @@ impl World {
         let last = arrived.map(|release| release.number);
         let command = match verb {
             Verb::Approve { commit, wave } => self.approval(id, stage, commit, wave)?,
-            Verb::Unpin => Command::Unpin(app.live().last()?.number),
+            Verb::Unpin => Command::Unpin(app.live().next_back()?.number),
             Verb::Pause => Command::Pause,
             Verb::Resume if arrived.is_some_and(|release| release.stages[stage].standing == Standing::Failed) => {
                 return self.accept_failures(id, stage, last?);
@@ -88,8 +89,7 @@ impl World {
     fn approval(&self, id: usize, stage: Stage, commit: Option<usize>, wave: Option<usize>) -> Option<Command> {
         let app = &self.hub.apps[id];
         let named = commit.map(|commit| release_at(app, commit));
-        let mut releases =
-            app.live().iter().rev().filter(|release| named.is_none_or(|named| named == Some(release.number)));
+        let mut releases = app.live().rev().filter(|release| named.is_none_or(|named| named == Some(release.number)));
         releases.find_map(|release| {
             let waves = &release.declaration.waves;
             let asks = |index: usize| {
@@ -151,12 +151,12 @@ fn rollback(app: &App, stage: Stage, last: Number) -> Option<Command> {
     }
     let clusters = || (0..app.deployments.len()).filter(|cluster| app.deployments[*cluster].stage == Some(stage));
     let current = &app.releases[clusters().filter_map(|cluster| app.deployments[cluster].release()).max()?];
-    let base = app.releases[..current.number].iter().rposition(|release| {
+    let base = app.kept().filter(|release| release.number < current.number).rfind(|release| {
         let has_begun =
             first_wave(release, stage).is_some_and(|index| release.waves[index].progress != Progress::Waiting);
         has_begun
             && release.is_open(stage)
             && clusters().any(|cluster| release.contents[cluster] != current.contents[cluster])
     });
-    Some(Command::RollBack { base: Some(base?), last: last.max(current.number) })
+    Some(Command::RollBack { base: Some(base?.number), last: last.max(current.number) })
 }

@@ -20,6 +20,7 @@ use crate::terms::{Cluster, Commit, Content, Declaration, FIELDS, Label, Move, V
 /// Time passes in steps of this length. An update takes one step to start.
 pub const STEP_SECS: u32 = 10;
 const DAY_SECS: u32 = 240;
+const REMEMBERED: usize = 20;
 
 #[derive(Clone, Debug, Default)]
 pub struct World {
@@ -51,7 +52,16 @@ impl World {
         let hub = Hub { switched_off, sites: vec![Default::default(); count], ..Hub::default() };
         let places = vec![Place::default(); count];
         let owners = vec![[None; FIELDS]; count];
-        Self { hub, places, owners, renderer: 1, cluster_names: Rc::new(cluster_names), ..Self::default() }
+        let mut world =
+            Self { hub, places, owners, renderer: 1, cluster_names: Rc::new(cluster_names), ..Self::default() };
+        world.remember(REMEMBERED);
+        world
+    }
+
+    /// Sets how many releases an application remembers at least.
+    pub fn remember(&mut self, releases: usize) {
+        self.hub.remembered = releases;
+        self.checker.remembered = releases;
     }
 
     /// Feeds in everything that affects the future, except the time of day.
@@ -89,7 +99,7 @@ impl World {
     }
 
     fn deliver(&mut self, head: Rc<Commit>) {
-        self.engine.iter_mut().for_each(|engine| engine.push(&head, self.renderer));
+        self.engine.iter_mut().for_each(|engine| engine.push(&head, self.renderer, self.hub.remembered));
         self.hub.push(head, self.renderer);
         self.decide();
     }

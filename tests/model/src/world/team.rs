@@ -49,7 +49,7 @@ impl World {
     /// The hub asks for an approval only if a cluster is waiting behind it.
     fn open_approval(&self, id: usize, wants: &impl Fn(&str) -> bool) -> Option<Question> {
         let app = &self.hub.apps[id];
-        app.live().iter().rev().find_map(|release| {
+        app.live().rev().find_map(|release| {
             let waves = &release.declaration.waves;
             let asks = |index: usize| self.hub.clearance(id, release.number, index) == Some(Hold::Approval);
             let wave = (0..waves.len()).find(|index| wants(waves[*index].name) && asks(*index))?;

@@ -8,13 +8,13 @@ const CLUSTERS: u32 = 3_000;
 type Table = Vec<[Value; 3]>;
 
 fn cells(table: &Table, scope: &Clusters) -> Cells {
-    let mut cells = Cells::new();
+    let mut cells: BTreeMap<Cell, Clusters> = BTreeMap::new();
     for cluster in scope {
         for (field, value) in (0..).zip(table[cluster as usize]).filter(|(_, value)| *value != 0) {
             cells.entry((field, value)).or_default().insert(cluster);
         }
     }
-    cells
+    cells.into_iter().map(|(cell, clusters)| (cell, clusters.into())).collect()
 }
 
 fn history() -> (Contents, Vec<(ContentId, Table)>) {
@@ -31,18 +31,19 @@ fn history() -> (Contents, Vec<(ContentId, Table)>) {
                 _ => [round / 3 + 1, (number + round) % 5, (number + 1) * (round % 2 + 1)],
             };
         }
-        let id = contents.derive(history[history.len() - 1].0, &scope, &cells(&table, &scope));
+        let id = contents.copy(history[history.len() - 1].0);
+        contents.rewrite(id, &scope, &cells(&table, &scope));
         history.push((id, table.clone()));
     }
     (contents, history)
 }
 
-#[test]
-fn contents_differ_where_their_tables_do() {
-    let (contents, history) = history();
+fn check(contents: &Contents, history: &[(ContentId, Table)]) {
     let all: Clusters = (0..CLUSTERS).collect();
-    for (from, before) in &history {
-        for (to, after) in &history {
+    for (from, before) in history {
+        assert_eq!(contents.extract(*from, &all), cells(before, &all));
+        assert_eq!(contents.cells(*from).len(), cells(before, &all).len(), "a cell has no cluster");
+        for (to, after) in history {
             let same = all.iter().filter(|cluster| before[*cluster as usize] == after[*cluster as usize]);
             assert_eq!(contents.alike(*from, *to, all.clone()), same.collect::<Clusters>());
             let regional = all.iter().filter(|cluster| before[*cluster as usize][1] != after[*cluster as usize][1]);
@@ -52,17 +53,51 @@ fn contents_differ_where_their_tables_do() {
 }
 
 #[test]
-fn rows_rebuild_the_contents() {
-    let (contents, _) = history();
-    let mut replica = Contents::default();
-    contents.rows_since(&Contents::default()).for_each(|row| replica.store(&row));
-    assert_eq!(replica, contents);
+fn contents_differ_where_their_tables_do() {
+    let (contents, history) = history();
+    check(&contents, &history);
 }
 
 #[test]
-fn unchanged_rendering_makes_no_content() {
+fn clusters_change_in_all_contents_at_once_and_rows_follow() {
+    let (mut contents, mut history) = history();
+    let mut replica = Contents::default();
+    for (round, step) in (1..).zip([1_499, 2, 1]) {
+        let scope: Clusters = (0..CLUSTERS).step_by(step).collect();
+        for (number, (_, table)) in (0..).zip(&mut history).skip(1) {
+            scope
+                .iter()
+                .for_each(|cluster| table[cluster as usize] = [number % 3, (u64::from(cluster) + round) % 4, 0]);
+        }
+        let renderings = history.iter().skip(1).map(|(id, table)| (*id, cells(table, &scope)));
+        contents.rewrite_all(&scope, &renderings.collect());
+        history.remove(2);
+        contents.retain(&history.iter().map(|(id, _)| *id).collect());
+        check(&contents, &history);
+        replica.store(&contents.row_since(&replica));
+        assert_eq!(replica, contents);
+    }
+}
+
+#[test]
+fn new_cluster_changes_no_cell_that_it_shares() {
+    let rendering = |clusters: &Clusters, odd: Value| {
+        let shared = Shared::from(clusters.clone());
+        Cells::from_iter((0..100).map(|field| ((field, if field == 0 { odd } else { 1 }), shared.clone())))
+    };
+    let mut contents = Contents::default();
+    let id = contents.copy(ContentId::default());
+    let (old, new) = (Clusters::from_iter(0..10), Clusters::from([10]));
+    contents.rewrite(id, &old, &rendering(&old, 1));
+    assert_eq!(contents.rewrite_all(&new, &[(id, rendering(&new, 2))].into()), [(0, 1), (0, 2)]);
+    assert_eq!(contents.holders(id, 0, Some(1), &(&old | &new)), old);
+    assert_eq!(contents.holders(id, 1, Some(1), &(&old | &new)), old | new);
+}
+
+#[test]
+fn unchanged_rendering_changes_no_cell() {
     let (mut contents, history) = history();
     let (id, table) = &history[history.len() - 1];
     let all: Clusters = (0..CLUSTERS).collect();
-    assert_eq!(contents.derive(*id, &all, &cells(table, &all)), *id);
+    assert_eq!(contents.rewrite(*id, &all, &cells(table, &all)), []);
 }
