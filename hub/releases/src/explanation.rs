@@ -1,9 +1,9 @@
 //! Says why clusters do not run the newest release, with the functions that decide it.
 
-use crate::facts::{Application, Clusters, Hub, Secs, Verdict};
+use crate::facts::{Application, Clusters, Hub, Verdict};
 use crate::rules::holds::{self, Hold, Holds};
 use crate::rules::pipeline;
-use crate::rules::turn::{Scene, Turn};
+use crate::rules::turn::{Moment, Scene, Turn};
 
 /// Clusters that wait for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,8 +16,8 @@ pub struct Waiting {
 
 /// Sorts those of the clusters that do not run the newest release by their holds.
 #[must_use]
-pub fn explain(hub: &Hub, app: &Application, now: Secs, mut clusters: Clusters) -> Vec<Waiting> {
-    let scene = Scene::new(hub, app, now);
+pub fn explain(hub: &Hub, app: &Application, moment: Moment<'_>, mut clusters: Clusters) -> Vec<Waiting> {
+    let scene = Scene::new(hub, app, moment);
     let mut all = Vec::new();
     if let Some(newest) = app.releases.last()
         && !app.has_defect()

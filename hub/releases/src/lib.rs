@@ -9,6 +9,7 @@
 //! | [`policy`], [`facts`] | The declarations, and all that is stored |
 //! | [`rules`] | A file for each rule. They read facts, and work on sets of clusters |
 //! | [`commands`], [`reports`] | The input of people and of spokes |
+//! | [`obstacles`] | What the rules ask the caller about content |
 //! | [`rows`] | The changes between two states |
 //!
 //! **Invariant:** `tests/model` gives the same moves and holds after every step.
@@ -16,6 +17,7 @@
 pub mod commands;
 mod explanation;
 pub mod facts;
+pub mod obstacles;
 mod planning;
 pub mod policy;
 pub mod reports;
@@ -25,3 +27,4 @@ pub mod rules;
 pub use explanation::{Waiting, explain};
 pub use facts::Hub;
 pub use planning::{Move, Plan, plan};
+pub use rules::turn::Moment;

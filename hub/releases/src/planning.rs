@@ -1,9 +1,9 @@
 //! Applies the rules to every application, in the order of their effects.
 
 use crate::facts::{AppId, Application, Clusters, Hub, Secs, Site, Union, Version};
-use crate::rules::target::{self, Direction};
-use crate::rules::turn::Scene;
-use crate::rules::{canaries, pipeline, recovery, trials};
+use crate::obstacles::Direction;
+use crate::rules::turn::{Moment, Scene};
+use crate::rules::{canaries, pipeline, recovery, target, trials};
 
 /// The result of one plan. If the plan has changed a fact, more can follow from that, so plan again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,33 +23,33 @@ pub struct Move {
 }
 
 /// Judges trials, advances waves and moves clusters.
-pub fn plan(hub: &mut Hub, now: Secs) -> Plan {
+pub fn plan(hub: &mut Hub, moment: Moment<'_>) -> Plan {
     for app in &mut hub.applications {
         recovery::confirm(app, hub.sites.get(&Site::Online));
     }
     let mut moves = Vec::new();
     for id in 0..hub.applications.len() {
-        update(hub, id, now, trials::judge);
-        update(hub, id, now, trials::fail_releases);
-        advance_waves(hub, id, now);
-        move_clusters(hub, id, now, &mut moves);
+        update(hub, id, moment, trials::judge);
+        update(hub, id, moment, trials::fail_releases);
+        advance_waves(hub, id, moment);
+        move_clusters(hub, id, moment, &mut moves);
     }
     // A later application's move can put an earlier one in doubt.
-    let wake_at = (0..hub.applications.len()).filter_map(|id| update(hub, id, now, trials::run_clocks)).min();
+    let wake_at = (0..hub.applications.len()).filter_map(|id| update(hub, id, moment, trials::run_clocks)).min();
     Plan { moves, wake_at }
 }
 
 /// A rule reads the state from before it ran, so no result depends on the order of clusters.
-fn update<T>(hub: &mut Hub, id: AppId, now: Secs, rule: impl FnOnce(&Scene<'_>, &mut Application) -> T) -> T {
+fn update<T>(hub: &mut Hub, id: AppId, moment: Moment<'_>, rule: impl FnOnce(&Scene<'_>, &mut Application) -> T) -> T {
     let mut next = hub.applications[id].clone();
-    let result = rule(&Scene::new(hub, &hub.applications[id], now), &mut next);
+    let result = rule(&Scene::new(hub, &hub.applications[id], moment), &mut next);
     hub.applications[id] = next;
     result
 }
 
-fn advance_waves(hub: &mut Hub, id: AppId, now: Secs) {
+fn advance_waves(hub: &mut Hub, id: AppId, moment: Moment<'_>) {
     while !hub.applications[id].has_defect() {
-        let Some((number, index, mark)) = pipeline::next_step(&Scene::new(hub, &hub.applications[id], now)) else {
+        let Some((number, index, mark)) = pipeline::next_step(&Scene::new(hub, &hub.applications[id], moment)) else {
             return;
         };
         hub.applications[id].releases.edit(number).marks.waves[index] = mark;
@@ -57,8 +57,8 @@ fn advance_waves(hub: &mut Hub, id: AppId, now: Secs) {
 }
 
 /// The clusters in doubt compete for slots first.
-fn move_clusters(hub: &mut Hub, id: AppId, now: Secs, moves: &mut Vec<Move>) {
-    let scene = Scene::new(hub, &hub.applications[id], now);
+fn move_clusters(hub: &mut Hub, id: AppId, moment: Moment<'_>, moves: &mut Vec<Move>) {
+    let scene = Scene::new(hub, &hub.applications[id], moment);
     let all = target::targets(&scene);
     let moving = all.iter().flat_map(|targets| &targets.versions).map(|(_, clusters)| clusters).union();
     let urgent = &moving & scene.in_doubt();
@@ -69,7 +69,7 @@ fn move_clusters(hub: &mut Hub, id: AppId, now: Secs, moves: &mut Vec<Move>) {
         if waiting.is_empty() {
             continue;
         }
-        update(hub, id, now, |scene, next| {
+        update(hub, id, moment, |scene, next| {
             let turn = scene.turn(targets.release, targets.wave);
             let admitted = target::admit(turn, targets.direction, waiting);
             if targets.direction == Direction::Forward {

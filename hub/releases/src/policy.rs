@@ -43,18 +43,45 @@ pub struct Wave {
     pub approvals: usize,
     pub soak_secs: Option<u64>,
     pub grace_secs: u64,
-    pub max_concurrent: Option<u64>,
-    pub budget_percent: u64,
+    pub max_concurrent: Option<Amount>,
+    pub budget: Amount,
     pub has_metric_gate: bool,
     pub has_windows: bool,
-    pub rolls_back: bool,
+    pub on_failure: OnFailure,
+    pub offline: Offline,
     pub reverts_at_site: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Amount {
+    Count(u64),
+    Percent(u64),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnFailure {
+    #[default]
+    Pause,
+    RollBack,
+    /// `pauseAfterHooks`: like `Pause` once a hook of the release has run in the stage.
+    RollBackBeforeHooks,
+    /// Failed clusters hold nothing. A metric gate still does.
+    Continue,
+}
+
+/// What a wave does about a cluster that is offline before its update.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Offline {
+    #[default]
+    Skip,
+    Wait,
+    Fail,
 }
 
 /// A wave with `take` or `cover` has only some of the clusters that it selects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {
-    pub take: u64,
+    pub take: Amount,
     pub cover: Option<Grouping>,
 }
 
@@ -66,6 +93,22 @@ pub struct Dependency {
     pub until_current: bool,
     /// Set by `sameLabel`. Otherwise the dependency is in the same cluster.
     pub sites: Option<Grouping>,
+}
+
+impl Default for Amount {
+    fn default() -> Self {
+        Self::Count(0)
+    }
+}
+
+impl Amount {
+    /// A percentage is rounded down.
+    pub(crate) fn of(self, total: impl FnOnce() -> u64) -> u64 {
+        match self {
+            Self::Count(count) => count,
+            Self::Percent(percent) => total() * percent / 100,
+        }
+    }
 }
 
 impl Declaration {

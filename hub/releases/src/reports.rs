@@ -23,6 +23,15 @@ pub fn metrics(app: &mut Application, clusters: &Clusters, metrics: Option<Metri
     }
 }
 
+/// The clusters have run a hook of what they were last told to run.
+pub fn hook(app: &mut Application, clusters: &Clusters) {
+    for (version, own) in app.deployments.versions_of(clusters) {
+        let Some(number) = version.release else { continue };
+        let marks = app.releases.edit(number).marks.stages.iter_mut().enumerate();
+        marks.for_each(|(stage, mark)| mark.has_run_hook |= !app.deployments.stage.get(&stage).is_disjoint(&own));
+    }
+}
+
 /// The clusters were reinstalled, and run nothing.
 pub fn replaced(hub: &mut Hub, clusters: &Clusters) {
     for app in &mut hub.applications {

@@ -12,9 +12,9 @@ use tests_months::{Action, CLUSTERS, Edit, Month, first_tree};
 use crate::engine::Engine;
 use crate::guarantees::Breach;
 use crate::switches::Rule;
-use crate::terms::Cluster;
+use crate::terms::{Cluster, Obstacle};
 use crate::world::{Answers, Freeze, Verb, Windows, World};
-pub use declarations::Shape;
+pub use declarations::{Shape, Variation};
 
 /// How many commits arrive in the busy period, one at each step.
 const BUSY_COMMITS: usize = 45;
@@ -47,13 +47,13 @@ pub struct Options {
     pub ends_busy: bool,
     /// This cluster goes offline after the month, just before one more release.
     pub ends_offline: Option<&'static str>,
-    /// The hub remembers only so many releases, so that a month makes it forget some.
-    pub remembered: Option<usize>,
+    pub variation: Option<Variation>,
 }
 
 #[must_use]
 pub fn play(month: &Month, options: Options) -> Played {
-    let mut player = Player::start(Shape { setup: month.setup, is_small: false }, options);
+    let mut player =
+        Player::start(Shape { setup: month.setup, is_small: false, variation: options.variation }, options);
     month.actions.iter().for_each(|action| player.play(*action));
     let has_failure = player
         .world
@@ -86,7 +86,9 @@ impl Player {
     pub fn start(shape: Shape, options: Options) -> Self {
         let mut world = World::new(CLUSTERS.map(String::from).to_vec(), options.switched_off);
         world.engine = options.checks_engine.then(Engine::default);
-        options.remembered.into_iter().for_each(|releases| world.remember(releases));
+        if shape.variation == Some(Variation::ShortMemory) {
+            world.remember(2);
+        }
         world.trace = options.is_traced.then(Vec::new);
         if shape.setup.has_windows {
             world.windows = Windows::Daily { later: declarations::US };
@@ -142,6 +144,9 @@ impl Player {
             Action::ShipUpToLastWave => self.world.ship(|wave| !wave.starts_with("rest")),
             Action::FollowAdvice(choice) => self.world.follow_advice(choice),
             _ => {
+                if self.shape.variation == Some(Variation::Obstacles) {
+                    self.obstruct(action);
+                }
                 self.disturb(action);
                 self.world.decide();
             }
@@ -172,8 +177,16 @@ impl Player {
                 });
             }
             Action::Unfreeze => freezes.retain(|freeze| freeze.is_in_git),
-            // The model has no connections, late values or `may.rollouts`.
             _ => {}
+        }
+    }
+
+    fn obstruct(&mut self, action: Action) {
+        let next = self.world.next_commit();
+        if let Action::LoseConnection(name) | Action::Reconnect(name) = action {
+            let kind = [Obstacle::Unfit, Obstacle::Preparing, Obstacle::Refused][next % 3];
+            let obstacle = &mut self.world.places[index(name)].obstacle;
+            *obstacle = obstacle.xor(Some((kind, if next.is_multiple_of(4) { 0 } else { next })));
         }
     }
 
@@ -280,13 +293,13 @@ impl Player {
 }
 
 impl Options {
-    /// One month in 50 ends with a busy period, which takes long to play, and one in five with an offline cluster. One in
-    /// seven has a short memory.
+    /// One month in 50 ends with a busy period, which takes long to play, and one in five with an offline cluster. Seven in
+    /// 17 have a variation.
     #[must_use]
     pub fn for_seed(seed: u64) -> Self {
         let ends_offline = CLUSTERS[..5].get(usize::try_from(seed % 25).unwrap_or_default()).copied();
-        let remembered = (seed % 7 == 6).then_some(2);
-        Self { ends_busy: seed.is_multiple_of(50), ends_offline, remembered, ..Self::default() }
+        let variation = Variation::ALL.get(usize::try_from(seed % 17).unwrap_or_default()).copied();
+        Self { ends_busy: seed.is_multiple_of(50), ends_offline, variation, ..Self::default() }
     }
 }
 

@@ -4,7 +4,7 @@ mod git;
 
 use crate::engine::Engine;
 use crate::switches::Rule;
-use crate::terms::{Cluster, Hold, RENDERING};
+use crate::terms::{Cluster, Hold, Obstacle, RENDERING};
 use crate::world::{Answer, Freeze, Verb, Windows, World};
 use git::Git;
 
@@ -94,7 +94,8 @@ pub fn status(world: &World) -> Vec<String> {
 }
 
 fn hold_name(hold: Hold) -> String {
-    format!("{hold:?}").split('(').next().unwrap_or_default().to_lowercase()
+    let name = if let Hold::Obstacle(obstacle) = hold { format!("{obstacle:?}") } else { format!("{hold:?}") };
+    name.split('(').next().unwrap_or_default().to_lowercase()
 }
 
 struct Script {
@@ -108,6 +109,7 @@ impl Script {
             ["wait", secs] => drop(self.world.wait(git::number(secs)?)),
             ["settle"] => self.world.settle(),
             ["ship"] => self.world.ship(|_| true),
+            ["remember", count] => self.world.remember(git::number(count)?),
             ["backup"] => self.world.back_up(),
             ["restore"] => self.world.restore(),
             ["resume-hub"] => self.world.resume_hub(),
@@ -179,6 +181,14 @@ impl Script {
                     workload.is_slow = what == "slow";
                     workload.is_paused = what == "stall";
                 }
+            }
+            ["obstacle", kind, label] => {
+                let kinds = [Obstacle::Unfit, Obstacle::Preparing, Obstacle::Refused];
+                let obstacle = kinds.into_iter().find(|obstacle| hold_name(Hold::Obstacle(*obstacle)) == kind);
+                self.git
+                    .clusters(label)?
+                    .into_iter()
+                    .for_each(|cluster| world.places[cluster].obstacle = obstacle.zip(Some(0)));
             }
             ["freeze", label] => {
                 world.freezes.push(Freeze {

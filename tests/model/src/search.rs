@@ -37,7 +37,7 @@ pub fn fleets() -> [Shape; 4] {
         Setup { rolls_back: true, approves_rest: true, dependency: current, ..stages },
         Setup { updates_one_at_a_time: true, web_needs_db: true, ..stages },
     ]
-    .map(|setup| Shape { setup, is_small: true })
+    .map(|setup| Shape { setup, is_small: true, variation: None })
 }
 
 fn actions(shape: Shape) -> Vec<Action> {

@@ -23,7 +23,7 @@ rules! {
     // 4. Doubt holds.
     EarlierDoubt, LastingDoubt, TroubledFirst,
     // 5. A cluster moves forward.
-    Pauses, Freezes, Windows, Slots, OneUnconfirmed,
+    Pauses, Freezes, Windows, Obstacles, Slots, OneUnconfirmed,
     // 6. Only a rollback moves a cluster back.
     Withdrawals, Rollbacks,
     // 7. A stop lasts until its cause is touched.

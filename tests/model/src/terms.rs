@@ -54,18 +54,52 @@ pub struct Wave {
     pub name: &'static str,
     pub stage: Stage,
     pub selector: Vec<Label>,
-    pub take: Option<usize>,
+    pub take: Option<Amount>,
     /// The wave takes one cluster with each of these labels.
     pub cover: Vec<Label>,
     pub approvals: usize,
     pub soak_secs: Option<u32>,
     pub grace_secs: u32,
-    pub max_concurrent: Option<usize>,
-    pub budget_percent: usize,
+    pub max_concurrent: Option<Amount>,
+    pub budget: Amount,
     pub has_metric_gate: bool,
     pub has_windows: bool,
-    pub rolls_back: bool,
+    pub on_failure: OnFailure,
+    pub offline: Offline,
     pub reverts_at_site: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Amount {
+    pub number: usize,
+    pub is_percent: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum OnFailure {
+    #[default]
+    Pause,
+    RollBack,
+    RollBackBeforeHooks,
+    Continue,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Offline {
+    #[default]
+    Skip,
+    Wait,
+    Fail,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Obstacle {
+    /// The cluster lacks a value, or its spoke is too old.
+    Unfit,
+    /// Its rendering or its images are not ready.
+    Preparing,
+    /// The deletion guard or `may.rollouts` needs a person.
+    Refused,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -85,6 +119,8 @@ pub struct Site {
     pub is_suspended: bool,
     pub is_frozen: bool,
     pub is_window_open: bool,
+    /// It keeps the releases of this commit and later ones from the cluster.
+    pub obstacle: Option<(Obstacle, usize)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -164,6 +200,7 @@ pub enum Hold {
     Paused,
     Doubt(Cluster),
     Untried(Cluster),
+    Obstacle(Obstacle),
     Dependency,
     Window,
     Slot,
@@ -186,6 +223,37 @@ pub fn matches(selector: &[Label], labels: &[Label]) -> bool {
 /// The fields in which two contents differ.
 pub fn changes(from: Content, to: Content) -> impl Iterator<Item = Field> {
     (0..FIELDS).filter(move |field| from[*field] != to[*field])
+}
+
+impl Amount {
+    #[must_use]
+    pub fn count(number: usize) -> Self {
+        Self { number, is_percent: false }
+    }
+
+    #[must_use]
+    pub fn percent(number: usize) -> Self {
+        Self { number, is_percent: true }
+    }
+
+    #[must_use]
+    pub fn of(self, total: usize) -> usize {
+        if self.is_percent { total * self.number / 100 } else { self.number }
+    }
+}
+
+impl Wave {
+    #[must_use]
+    pub fn continues(&self) -> bool {
+        self.on_failure == OnFailure::Continue
+    }
+}
+
+impl Site {
+    #[must_use]
+    pub fn obstacle_to(self, commit: usize) -> Option<Obstacle> {
+        self.obstacle.filter(|(_, first)| *first <= commit).map(|(obstacle, _)| obstacle)
+    }
 }
 
 impl Declaration {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use hub_releases::rules::memory::REMEMBERED;
 use tests_model::engine::scale::Fleet;
 use tests_model::guarantees::Guarantee;
 use tests_model::month::{self, Options};
@@ -47,6 +48,11 @@ fn changes_to_the_rules_stay_needed() {
     play_cases(include_str!("../cases/rules.txt"));
 }
 
+#[test]
+fn other_settings_and_obstacles() {
+    play_cases(include_str!("../cases/settings.txt"));
+}
+
 /// Each release is played on three linked applications, and on one application of three bundles.
 #[test]
 fn releases_of_the_store_end_as_on_real_pods() {
@@ -85,8 +91,10 @@ fn generated_months_keep_the_guarantees() {
         2_033_887, 2_079_723, 5_023_397, 5_029_272, 5_064_175, 5_064_913, 7_033_838, 7_062_449, 7_062_927, 8_019_688,
         8_019_809, 9_013_784, 10_064_928, 12_050_735, 12_088_517, 13_072_725, 13_095_783,
     ];
-    for seed in (0..sample_or_whole(20, quick_or_full(200, 10_000))).chain(saved) {
-        let options = Options { checks_engine: true, ..Options::for_seed(seed) };
+    let generated = (0..sample_or_whole(20, quick_or_full(200, 10_000))).map(|seed| (seed, Options::for_seed(seed)));
+    let saved = saved.map(|seed| (seed, Options { variation: None, ..Options::for_seed(seed) }));
+    for (seed, options) in generated.chain(saved) {
+        let options = Options { checks_engine: true, ..options };
         assert_eq!(month::play(&Month::generate(seed), options).breach, None, "seed {seed}");
     }
 }
@@ -130,6 +138,23 @@ fn the_engine_moves_each_cluster_of_a_large_fleet_once_for_each_commit() -> Resu
         assert_eq!(fleet.release()?.moves, 600);
         assert!(fleet.is_current());
     }
+    Ok(())
+}
+
+#[test]
+fn the_engine_stops_growing_and_logs_little_for_a_new_cluster() -> Result<(), Box<dyn std::error::Error>> {
+    let mut fleet = Fleet::new(20, 1);
+    let installation = fleet.release()?;
+    let mut size_after = |releases: usize| {
+        (0..releases).try_for_each(|_| fleet.release().map(drop))?;
+        fleet.snapshot_bytes()
+    };
+    let (full, later) = (size_after(REMEMBERED + 5)?, size_after(REMEMBERED)?);
+    // Larger numbers take a few more bytes.
+    assert!(later < full + full / 100, "{full} bytes grew to {later}");
+    let join = fleet.join()?;
+    assert!(fleet.is_current() && join.moves == 1);
+    assert!(join.log_bytes < installation.log_bytes / 20, "{join:?} against {installation:?}");
     Ok(())
 }
 

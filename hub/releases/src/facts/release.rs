@@ -68,6 +68,7 @@ pub struct StageMark {
     pub is_hotfix: bool,
     pub is_expedited: bool,
     pub passes_freezes: bool,
+    pub has_run_hook: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

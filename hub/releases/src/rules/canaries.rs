@@ -17,6 +17,7 @@ pub(crate) fn changed(turn: Turn<'_>) -> Clusters {
 pub(crate) fn choose(turn: Turn<'_>) -> Clusters {
     let Some(sample) = &turn.wave().sample else { return Clusters::new() };
     let changed = changed(turn);
+    let take = sample.take.of(|| changed.len()).max(1);
     let canaries = &*turn.mark().canaries.0;
     // A retry tries the release where it has failed.
     let retried = holds::available(turn, &(canaries & &*turn.mark().updated.0));
@@ -25,7 +26,7 @@ pub(crate) fn choose(turn: Turn<'_>) -> Clusters {
     let troubled = doubt::troubled(turn) & &candidates;
     let working = candidates - &troubled;
     for preferred in [troubled, working] {
-        let missing = sample.take.saturating_sub(chosen.intersection_len(&changed));
+        let missing = take.saturating_sub(chosen.intersection_len(&changed));
         chosen |= (&preferred - &chosen).iter().take(missing as usize).collect::<Clusters>();
         let counted = &chosen & &changed;
         let kinds = turn.scene.hub.labels.groups(sample.cover.as_ref());

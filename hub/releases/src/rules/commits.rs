@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::turn::Scene;
+use super::turn::{Moment, Scene};
 use super::{memory, owners};
 use crate::facts::{
     Application, Branch, Cell, Cells, Changes, Clusters, Column, Commit, Hub, Labels, Marks, Release, Shared,
     StageMark, WaveMark,
 };
+use crate::obstacles::NoObstacles;
 use crate::policy::{Declaration, Grouping, Selector};
 
 /// Git's head, with the hub's renderings of it.
@@ -59,8 +60,9 @@ pub fn push(hub: &mut Hub, head: &impl Head) {
     }
     for id in 0..hub.applications.len() {
         let mut next = hub.applications[id].clone();
-        // No rule of memory reads the time.
-        memory::forget(&Scene::new(hub, &hub.applications[id], 0), &mut next, head.remembered());
+        // What is needed depends on the facts alone.
+        let moment = Moment { now: 0, obstacles: &NoObstacles };
+        memory::forget(&Scene::new(hub, &hub.applications[id], moment), &mut next, head.remembered());
         mark_reverts(&mut next);
         hub.applications[id] = next;
     }

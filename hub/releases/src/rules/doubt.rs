@@ -51,7 +51,7 @@ pub(crate) fn troubled(turn: Turn<'_>) -> Clusters {
 }
 
 fn troubled_members(turn: Turn<'_>) -> Clusters {
-    let troubled = troubled(turn);
+    let troubled = troubled(turn) | turn.missing();
     if turn.stage().is_expedited || troubled.is_empty() { Clusters::new() } else { troubled & turn.members() }
 }
 

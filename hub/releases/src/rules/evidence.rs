@@ -41,9 +41,9 @@ pub(crate) fn soaked(turn: Turn<'_>, among: Clusters) -> Clusters {
 
 fn soaked_by(turn: Turn<'_>, watch: &Stopwatch, among: Clusters) -> Clusters {
     let policy = &turn.release.declaration;
-    let soaked = watch.reached(policy.soak_secs(turn.index), turn.scene.now, among);
+    let soaked = watch.reached(policy.soak_secs(turn.index), turn.scene.moment.now, among);
     let inherited_secs = turn.earlier().map(|earlier| policy.soak_secs(earlier.index)).max().unwrap_or(0);
-    let young = &soaked - watch.reached(inherited_secs, turn.scene.now, soaked.clone());
+    let young = &soaked - watch.reached(inherited_secs, turn.scene.moment.now, soaked.clone());
     soaked - with_untried_change(turn.app(), &young)
 }
 
@@ -57,7 +57,8 @@ pub(crate) struct Novelty {
 
 /// The untried changes that the release has for these clusters. The first wave tries everything at once.
 pub(crate) fn novelties(turn: Turn<'_>, among: &Clusters) -> Vec<Novelty> {
-    if turn.earlier().next().is_none() || turn.stage().is_expedited || turn.app().proof.shared().next().is_none() {
+    let goes_at_once = turn.earlier().next().is_none() || turn.stage().is_expedited || turn.continues();
+    if goes_at_once || turn.app().proof.shared().next().is_none() {
         return Vec::new();
     }
     let app = turn.app();

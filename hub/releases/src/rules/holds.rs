@@ -3,6 +3,8 @@
 use super::turn::{Scene, Turn};
 use super::{dependencies, doubt, evidence, recovery, stops};
 use crate::facts::{Application, Branch, Cluster, Clusters, Site, Standing, Union, Verdict};
+use crate::obstacles::Obstacle;
+use crate::policy::Offline;
 
 /// Why a cluster does not run the newest release. A hold that names a cluster waits for that cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +25,7 @@ pub enum Hold {
     Paused,
     Doubt(Cluster),
     Untried(Cluster),
+    Obstacle(Obstacle),
     Dependency,
     Window,
     Slot,
@@ -46,6 +49,10 @@ impl Holds {
             self.free -= &clusters;
             self.held.push((hold, clusters));
         }
+    }
+
+    fn add_obstacle(&mut self, turn: Turn<'_>, obstacle: Obstacle) {
+        self.add(Hold::Obstacle(obstacle), |free| turn.kept_by(obstacle, free));
     }
 
     fn add_doubt(&mut self, cause: Option<Cluster>, clusters: &Clusters) {
@@ -74,17 +81,22 @@ pub(crate) fn of_release(turn: Turn<'_>) -> Option<Hold> {
 
 /// The holds of the clusters themselves. A wave goes on without these clusters.
 pub(crate) fn of_absent_clusters(turn: Turn<'_>, among: Clusters) -> Holds {
+    of_absence(turn, among, turn.scene.sites(Site::Online))
+}
+
+fn of_absence(turn: Turn<'_>, among: Clusters, reachable: &Clusters) -> Holds {
     let scene = turn.scene;
     let mut holds = Holds { held: Vec::new(), free: among };
     if scene.app.has_defect() {
         holds.add(Hold::Defect, Clusters::clone);
     }
-    holds.add(Hold::Offline, |free| free - scene.sites(Site::Online));
+    holds.add(Hold::Offline, |free| free - reachable);
     holds.add(Hold::Recovery, |free| recovery::held(scene.hub, scene.app, free));
     holds.add(Hold::Suspended, |free| free & scene.sites(Site::Suspended));
     if !turn.stage().passes_freezes {
         holds.add(Hold::Frozen, |free| free & scene.sites(Site::Frozen));
     }
+    holds.add_obstacle(turn, Obstacle::Unfit);
     holds
 }
 
@@ -115,6 +127,8 @@ pub(crate) fn of_clusters(turn: Turn<'_>, among: Clusters) -> Holds {
             holds.add(Hold::Untried(pioneer), |free| novelty.wanted_by & free);
         }
     }
+    holds.add_obstacle(turn, Obstacle::Refused);
+    holds.add_obstacle(turn, Obstacle::Preparing);
     holds.add(Hold::Dependency, |free| dependencies::waiting(turn, free));
     if turn.wave().has_windows && !turn.stage().is_expedited {
         holds.add(Hold::Window, |free| free & turn.scene.sites(Site::OutsideWindow));
@@ -123,12 +137,13 @@ pub(crate) fn of_clusters(turn: Turn<'_>, among: Clusters) -> Holds {
     holds
 }
 
-/// Those of the clusters that can try the release now.
+/// Those of the clusters that the wave counts on: they can try the release now, or `offline: wait` waits for them.
 pub(crate) fn available(turn: Turn<'_>, among: &Clusters) -> Clusters {
+    let reachable = if turn.wave().offline == Offline::Wait { among } else { turn.scene.sites(Site::Online) };
     let arrived = turn.arrived_in(among);
     let behind = among - &arrived - turn.deployments().at_least(turn.release.number);
-    let trying = (arrived & turn.scene.sites(Site::Online)) - turn.deployments().with_verdict(Verdict::NoEvidence);
-    trying | of_absent_clusters(turn, behind).free
+    let trying = (arrived & reachable) - turn.deployments().with_verdict(Verdict::NoEvidence);
+    trying | of_absence(turn, behind, reachable).free
 }
 
 /// An approval that Git's head has added counts too.
@@ -148,7 +163,7 @@ fn rivals(turn: Turn<'_>, other: &Application) -> Clusters {
     if starting.is_empty() || !waves.any(|wave| wave.reverts_at_site) {
         return Clusters::new();
     }
-    let scene = Scene::new(turn.scene.hub, other, turn.scene.now);
+    let scene = Scene::new(turn.scene.hub, other, turn.scene.moment);
     let undoable = scene.judges(starting).into_iter().filter(|(judge, ..)| judge.wave().reverts_at_site);
     undoable.map(|(.., clusters)| clusters).union()
 }
@@ -164,8 +179,9 @@ pub(crate) struct Slots {
 
 impl Slots {
     pub(crate) fn of(turn: Turn<'_>) -> Self {
-        let limit = turn.wave().max_concurrent;
-        let members = if limit.is_some() { turn.members() } else { Clusters::new() };
+        let amount = turn.wave().max_concurrent;
+        let members = if amount.is_some() { turn.members() } else { Clusters::new() };
+        let limit = amount.map(|amount| amount.of(|| members.len()).max(1));
         let taken = turn.deployments().with_verdict(Verdict::Starting) & &members & turn.scene.sites(Site::Online);
         let others = turn.scene.hub.applications.iter().filter(|other| other.id != turn.app().id);
         let busy_sites = others.map(|other| rivals(turn, other)).union();

@@ -3,7 +3,8 @@
 use super::holds::{self, Hold};
 use super::turn::{Scene, Turn};
 use super::{canaries, doubt, evidence};
-use crate::facts::{Number, Progress, Shared, Verdict, WaveMark};
+use crate::facts::{Number, Progress, Shared, Site, Verdict, WaveMark};
+use crate::obstacles::Obstacle;
 
 /// The next mark to change, with its release and wave. A wave that can pass does so before it takes a newer release.
 pub(crate) fn next_step(scene: &Scene<'_>) -> Option<(Number, usize, WaveMark)> {
@@ -34,7 +35,8 @@ pub(crate) fn passing_hold(turn: Turn<'_>) -> Option<Hold> {
         return Some(if is_doubted { Hold::Doubt(cluster) } else { Hold::Wave(Some(cluster)) });
     }
     let changed = canaries::changed(turn);
-    if !changed.is_empty() && changed.is_disjoint(&done) {
+    let witnesses = if turn.continues() { done | turn.failed_in(&members) } else { done };
+    if !changed.is_empty() && changed.is_disjoint(&witnesses) {
         return Some(Hold::Wave((members & &changed).min().or(changed.min())));
     }
     let stage = turn.wave().stage;
@@ -73,7 +75,7 @@ fn is_advancing(turn: Turn<'_>) -> bool {
     if turn.has_passed() || is_overtaken(turn) || holds::of_release(turn).is_some() {
         return false;
     }
-    let available = holds::available(turn, &turn.members());
+    let available = holds::available(turn, &(turn.members() & turn.scene.sites(Site::Online)));
     let arrived = turn.arrived_in(&available);
     if !arrived.is_disjoint(turn.deployments().with_verdict(Verdict::Starting))
         || !evidence::on_course(turn, &arrived).is_subset(&evidence::done(turn, &arrived))
@@ -81,5 +83,6 @@ fn is_advancing(turn: Turn<'_>) -> bool {
         return true;
     }
     let holds = holds::of_clusters(turn, available - arrived);
-    !holds.free.is_empty() || holds.held.iter().any(|(hold, _)| *hold == Hold::Window)
+    !holds.free.is_empty()
+        || holds.held.iter().any(|(hold, _)| matches!(hold, Hold::Window | Hold::Obstacle(Obstacle::Preparing)))
 }

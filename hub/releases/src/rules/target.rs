@@ -9,12 +9,7 @@ use super::holds::{self, Slots};
 use super::turn::{Scene, Turn};
 use super::{evidence, pipeline, stops, suspects};
 use crate::facts::{Application, Clusters, Flag, Metrics, Number, Site, Standing, Union, Verdict, Version};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Direction {
-    Back,
-    Forward,
-}
+use crate::obstacles::{Direction, Obstacle};
 
 /// The targets of some clusters of one wave. For a rollback, that is the wave of the release which it undoes.
 #[derive(Debug)]
@@ -79,7 +74,7 @@ fn back(scene: &Scene<'_>, reachable: &Clusters) -> Vec<Targets> {
         for (turn, clusters) in scene.divide(release, updated) {
             let asked = match turn.stage().standing {
                 Standing::RolledBack => clusters,
-                _ if turn.wave().rolls_back => turn.failed_in(&clusters),
+                _ if turn.rolls_back() => turn.failed_in(&clusters),
                 _ => continue,
             };
             let versions = ways_back(turn, &asked - Slots::of(turn).refused(&asked));
@@ -106,6 +101,12 @@ fn ways_back(turn: Turn<'_>, mut undecided: Clusters) -> Vec<(Version, Clusters)
         clusters &= &undecided;
         clusters -= app.failed_with(version.content, &clusters);
         undecided -= &clusters;
+        // A cluster that cannot get its way back waits, and goes no further back.
+        for obstacle in [Obstacle::Unfit, Obstacle::Preparing, Obstacle::Refused] {
+            if !clusters.is_empty() {
+                clusters -= turn.scene.moment.obstacles.find(obstacle, app, (Direction::Back, version), &clusters);
+            }
+        }
         (version, clusters)
     });
     chosen.filter(|(_, clusters)| !clusters.is_empty()).collect()

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use super::evidence;
 use super::turn::{Scene, Turn};
+use super::{evidence, holds, pipeline};
 use crate::facts::{
-    Application, Cause, Clusters, Column, ContentId, Field, Flag, Metrics, Secs, Site, Standing, Stop, Union, Verdict,
-    Version,
+    Application, Cause, Clusters, Column, ContentId, Field, Flag, Metrics, Release, Secs, Site, Standing, Stop, Union,
+    Verdict, Version,
 };
+use crate::policy::Offline;
 
 /// Records the trials that have passed or failed.
 pub(crate) fn judge(scene: &Scene<'_>, next: &mut Application) {
@@ -20,7 +21,7 @@ pub(crate) fn judge(scene: &Scene<'_>, next: &mut Application) {
         let clean = evidence::on_course(turn, &working);
         let soaked = evidence::soaked(turn, clean.clone());
         let passing = &soaked - own.with_flag(Flag::Passed);
-        let convicted = own.blame.reached(turn.wave().grace_secs, scene.now, blamed.clone());
+        let convicted = own.blame.reached(turn.wave().grace_secs, scene.moment.now, blamed.clone());
 
         let interrupted = &clusters - (&working - scene.in_doubt());
         next.deployments.soak.clear(&interrupted);
@@ -83,15 +84,14 @@ fn fail(app: &mut Application, version: Version, clusters: &Clusters) {
 /// Withdraws each release that has too many failed clusters in a wave, or a failed metric gate.
 pub(crate) fn fail_releases(scene: &Scene<'_>, next: &mut Application) {
     let own = &scene.app.deployments;
-    if own.trouble.is_empty() && own.metrics.get(&Metrics::Bad).is_empty() {
-        return;
-    }
-    for release in scene.app.live() {
+    let has_trouble = !own.trouble.is_empty() || !own.metrics.get(&Metrics::Bad).is_empty();
+    let fails_offline = |release: &Release| release.declaration.waves.iter().any(|wave| wave.offline == Offline::Fail);
+    for release in scene.app.live().iter().filter(|release| has_trouble || fails_offline(release)) {
         let Some((turn, clusters)) = scene.turns(release).find_map(|turn| Some((turn, failure(turn)?))) else {
             continue;
         };
         let stage = turn.wave().stage;
-        let standing = if turn.wave().rolls_back { Standing::RolledBack } else { Standing::Failed };
+        let standing = if turn.rolls_back() { Standing::RolledBack } else { Standing::Failed };
         // Whatever comes next is tried in the first wave, so a failure there has no suspects to hold.
         let cause = Cause::Failure(if turn.index == 0 { Column::default() } else { suspect_changes(turn, clusters) });
         next.releases.edit(release.number).marks.stages[stage].standing = standing;
@@ -99,6 +99,7 @@ pub(crate) fn fail_releases(scene: &Scene<'_>, next: &mut Application) {
     }
 }
 
+/// The clusters in which the release is at fault, if it fails. One that is only offline is not among them.
 fn failure(turn: Turn<'_>) -> Option<Clusters> {
     let stage = turn.wave().stage;
     let is_at_stake = turn.has_begun() && turn.release.is_open(stage) && !turn.stage().is_expedited;
@@ -111,7 +112,9 @@ fn failure(turn: Turn<'_>) -> Option<Clusters> {
         return Some(slow);
     }
     let failed = turn.failed_in(&(members & turn.deployments().trouble.get(&turn.release.number)));
-    (failed.len() > turn.budget()).then_some(failed)
+    let is_due = !pipeline::is_overtaken(turn) && holds::of_release(turn).is_none();
+    let missing = if is_due { turn.missing() } else { Clusters::new() };
+    (failed.union_len(&missing) > turn.budget()).then_some(failed)
 }
 
 /// The fields in which the release differs from what had last worked in each failed cluster.
@@ -139,16 +142,18 @@ pub(crate) fn run_clocks(scene: &Scene<'_>, next: &mut Application) -> Option<Se
     let working = (own.with_verdict(Verdict::Passing) & online) - scene.in_doubt();
     let measured = &working & own.metrics.get(&Metrics::Good);
     for (watch, counting) in [(&mut next.deployments.soak, working), (&mut next.deployments.measured, measured)] {
-        let young = &counting - watch.reached(longest_secs, scene.now, counting.clone());
-        watch.run(&scene.judges(&young).iter().map(|(.., clusters)| clusters).union(), scene.now, longest_secs);
+        let young = &counting - watch.reached(longest_secs, scene.moment.now, counting.clone());
+        watch.run(&scene.judges(&young).iter().map(|(.., clusters)| clusters).union(), scene.moment.now, longest_secs);
     }
 
     let blamed = scene.judges(&(&scene.suspicion().blamed & online));
-    next.deployments.blame.run(&blamed.iter().map(|(.., clusters)| clusters).union(), scene.now, Secs::MAX);
+    next.deployments.blame.run(&blamed.iter().map(|(.., clusters)| clusters).union(), scene.moment.now, Secs::MAX);
 
     let own = &next.deployments;
-    let convictions = blamed.iter().filter_map(|(turn, ..)| own.blame.next_at(turn.wave().grace_secs, scene.now));
-    let ends =
-        soaks.into_iter().flat_map(|secs| [&own.soak, &own.measured].map(|watch| watch.next_at(secs, scene.now)));
+    let convictions =
+        blamed.iter().filter_map(|(turn, ..)| own.blame.next_at(turn.wave().grace_secs, scene.moment.now));
+    let ends = soaks
+        .into_iter()
+        .flat_map(|secs| [&own.soak, &own.measured].map(|watch| watch.next_at(secs, scene.moment.now)));
     ends.flatten().chain(convictions).min()
 }

@@ -7,13 +7,21 @@ use crate::facts::{
     Application, Clusters, ContentId, Deployments, Hub, Number, Progress, Release, Secs, Site, StageMark, Version,
     WaveMark,
 };
-use crate::policy::{Stage, Wave};
+use crate::obstacles::{Direction, Obstacle, Obstacles};
+use crate::policy::{Offline, OnFailure, Stage, Wave};
+
+/// What a decision needs beside the stored facts.
+#[derive(Clone, Copy)]
+pub struct Moment<'a> {
+    pub now: Secs,
+    pub obstacles: &'a dyn Obstacles,
+}
 
 /// One application at one moment.
 pub(crate) struct Scene<'a> {
     pub(crate) hub: &'a Hub,
     pub(crate) app: &'a Application,
-    pub(crate) now: Secs,
+    pub(crate) moment: Moment<'a>,
     suspicion: OnceCell<Suspicion>,
 }
 
@@ -25,8 +33,8 @@ pub(crate) struct Turn<'a> {
 }
 
 impl<'a> Scene<'a> {
-    pub(crate) fn new(hub: &'a Hub, app: &'a Application, now: Secs) -> Self {
-        Self { hub, app, now, suspicion: OnceCell::new() }
+    pub(crate) fn new(hub: &'a Hub, app: &'a Application, moment: Moment<'a>) -> Self {
+        Self { hub, app, moment, suspicion: OnceCell::new() }
     }
 
     pub(crate) fn suspicion(&self) -> &Suspicion {
@@ -152,10 +160,34 @@ impl<'a> Turn<'a> {
 
     /// How many of the wave's clusters may fail.
     pub(crate) fn budget(self) -> u64 {
-        match self.wave().budget_percent {
-            0 => 0,
-            percent => self.members().len() * percent / 100,
+        if self.continues() { u64::MAX } else { self.wave().budget.of(|| self.members().len()) }
+    }
+
+    pub(crate) fn continues(self) -> bool {
+        self.wave().on_failure == OnFailure::Continue
+    }
+
+    /// Whether a failure takes clusters back.
+    pub(crate) fn rolls_back(self) -> bool {
+        match self.wave().on_failure {
+            OnFailure::RollBack => true,
+            OnFailure::RollBackBeforeHooks => !self.stage().has_run_hook,
+            OnFailure::Pause | OnFailure::Continue => false,
         }
+    }
+
+    /// The members that `offline: fail` counts as failed, until the wave has passed.
+    pub(crate) fn missing(self) -> Clusters {
+        if self.wave().offline != Offline::Fail || self.has_passed() {
+            return Clusters::new();
+        }
+        let offline = self.members() - self.scene.sites(Site::Online);
+        &offline - self.arrived_in(&offline)
+    }
+
+    /// Those of the clusters that the obstacle keeps from the release.
+    pub(crate) fn kept_by(self, obstacle: Obstacle, among: &Clusters) -> Clusters {
+        self.scene.moment.obstacles.find(obstacle, self.app(), (Direction::Forward, self.version()), among)
     }
 
     /// The waves that the release goes through before this one, nearest first. A hotfix starts in its own stage.

@@ -10,12 +10,12 @@ use std::rc::Rc;
 
 use hub_releases::facts::{Clusters, Flag, Site};
 use hub_releases::rules::{commits, owners, restore};
-use hub_releases::{commands, reports, rows};
+use hub_releases::{Moment, commands, reports, rows};
 
 use crate::guarantees::Seen;
 use crate::rules::{App, Hub};
 use crate::terms::{Cluster, Command, Commit, Content, Declaration, Move, RENDERING, Stage, Value};
-use terms::{Git, clusters};
+use terms::{Git, Sites, clusters};
 
 /// Names the first difference from the model.
 pub type Agreement = Result<(), &'static str>;
@@ -25,6 +25,7 @@ pub struct Engine {
     leader: hub_releases::Hub,
     replica: hub_releases::Hub,
     git: Git,
+    sites: Sites,
     now_secs: u64,
     wake_at: Option<u64>,
     has_refused: bool,
@@ -66,6 +67,10 @@ impl Engine {
         self.has_refused |= commands::run(&mut self.leader.applications[id], stage, &terms::command(command)).is_err();
     }
 
+    pub fn report_hook(&mut self, id: usize, cluster: Cluster) {
+        reports::hook(&mut self.leader.applications[id], &clusters([cluster]));
+    }
+
     pub fn elapse(&mut self, secs: u32) {
         self.now_secs += u64::from(secs);
     }
@@ -76,10 +81,11 @@ impl Engine {
         require(self.leader.applications.len() == model.apps.len(), "the engine has other applications")?;
         self.see_sites(model);
         self.see_reports(seen);
-        let is_due = self.replicate()? || self.wake_at.is_some_and(|at| at <= self.now_secs);
+        let has_news = std::mem::replace(&mut self.sites.0, model.sites.clone()) != model.sites;
+        let is_due = self.replicate()? || has_news || self.wake_at.is_some_and(|at| at <= self.now_secs);
         let mut planned = Vec::new();
         if is_due {
-            let plan = hub_releases::plan(&mut self.leader, self.now_secs);
+            let plan = hub_releases::plan(&mut self.leader, Moment { now: self.now_secs, obstacles: &self.sites });
             self.wake_at = if self.replicate()? { Some(self.now_secs) } else { plan.wake_at };
             for step in plan.moves {
                 let each = step.clusters.iter().map(|cluster| cluster as usize);
@@ -169,7 +175,12 @@ impl Engine {
 
     fn compare_answers(&self, model: &Hub, expected: &App) -> Agreement {
         let app = &self.leader.applications[expected.id];
-        let all = hub_releases::explain(&self.leader, app, self.now_secs, clusters(0..model.sites.len()));
+        let all = hub_releases::explain(
+            &self.leader,
+            app,
+            Moment { now: self.now_secs, obstacles: &self.sites },
+            clusters(0..model.sites.len()),
+        );
         for cluster in 0..model.sites.len() {
             let waiting = all.iter().find(|waiting| waiting.clusters.contains(cluster as u32));
             let hold = waiting.map(|waiting| (terms::hold(waiting.hold), waiting.wave));

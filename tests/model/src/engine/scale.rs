@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_releases::facts::{Cell, Cells, Clusters, Flag, Shared, Site, Verdict};
-use hub_releases::policy::{Declaration, Grouping, Sample, Selector, Wave};
+use hub_releases::obstacles::NoObstacles;
+use hub_releases::policy::{Amount, Declaration, Grouping, Sample, Selector, Wave};
 use hub_releases::rules::commits::{self, Head};
-use hub_releases::{Hub, reports, rows};
+use hub_releases::{Hub, Moment, reports, rows};
 
 const REGIONS: u32 = 20;
 const CONSTANT_FIELDS: u64 = 2_000;
@@ -50,9 +51,13 @@ impl Fleet {
     #[must_use]
     pub fn new(clusters: u32, applications: u64) -> Self {
         let waves = vec![
-            Wave { name: "canary".into(), sample: Some(Sample { take: 1, cover: None }), ..Wave::default() },
+            Wave {
+                name: "canary".into(),
+                sample: Some(Sample { take: Amount::Count(1), cover: None }),
+                ..Wave::default()
+            },
             Wave { name: "early".into(), selector: Selector(FIRST_REGION.into()), ..Wave::default() },
-            Wave { name: "rest".into(), max_concurrent: Some(u64::from(clusters).div_ceil(10)), ..Wave::default() },
+            Wave { name: "rest".into(), max_concurrent: Some(Amount::Percent(10)), ..Wave::default() },
         ];
         let declarations = (0..applications).map(|number| {
             let name = format!("app{number}");
@@ -97,7 +102,7 @@ impl Fleet {
         cost.push = began.elapsed();
         loop {
             self.report();
-            let plan = hub_releases::plan(&mut self.leader, self.now_secs);
+            let plan = hub_releases::plan(&mut self.leader, Moment { now: self.now_secs, obstacles: &NoObstacles });
             cost.plans += 1;
             cost.moves += plan.moves.iter().map(|step| step.clusters.len()).sum::<u64>();
             let changes = rows::between(&self.logged, &self.leader);

@@ -5,8 +5,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hub_releases::commands::Command;
-use hub_releases::facts::{Cell, Cells, Clusters, Metrics, Verdict};
-use hub_releases::policy::{Declaration, Dependency, Grouping, Sample, Selector, Wave};
+use hub_releases::facts::{Application, Cell, Cells, Clusters, Metrics, Verdict, Version};
+use hub_releases::obstacles::{Direction, Obstacle, Obstacles};
+use hub_releases::policy::{Amount, Declaration, Dependency, Grouping, Offline, OnFailure, Sample, Selector, Wave};
 use hub_releases::rules::commits::Head;
 use hub_releases::rules::holds::Hold;
 
@@ -61,16 +62,56 @@ fn wave(wave: &terms::Wave) -> Wave {
         name: wave.name.into(),
         stage: wave.stage,
         selector: Selector(text(&wave.selector)),
-        sample: wave.take.map(|take| Sample { take: take as u64, cover: grouping(&wave.cover) }),
+        sample: wave.take.map(|take| Sample { take: amount(take), cover: grouping(&wave.cover) }),
         approvals: wave.approvals,
         soak_secs: wave.soak_secs.map(u64::from),
         grace_secs: wave.grace_secs.into(),
-        max_concurrent: wave.max_concurrent.map(|limit| limit as u64),
-        budget_percent: wave.budget_percent as u64,
+        max_concurrent: wave.max_concurrent.map(amount),
+        budget: amount(wave.budget),
         has_metric_gate: wave.has_metric_gate,
         has_windows: wave.has_windows,
-        rolls_back: wave.rolls_back,
+        on_failure: match wave.on_failure {
+            terms::OnFailure::Pause => OnFailure::Pause,
+            terms::OnFailure::RollBack => OnFailure::RollBack,
+            terms::OnFailure::RollBackBeforeHooks => OnFailure::RollBackBeforeHooks,
+            terms::OnFailure::Continue => OnFailure::Continue,
+        },
+        offline: match wave.offline {
+            terms::Offline::Skip => Offline::Skip,
+            terms::Offline::Wait => Offline::Wait,
+            terms::Offline::Fail => Offline::Fail,
+        },
         reverts_at_site: wave.reverts_at_site,
+    }
+}
+
+fn amount(amount: terms::Amount) -> Amount {
+    if amount.is_percent { Amount::Percent(amount.number as u64) } else { Amount::Count(amount.number as u64) }
+}
+
+fn obstacle(obstacle: Obstacle) -> terms::Obstacle {
+    match obstacle {
+        Obstacle::Unfit => terms::Obstacle::Unfit,
+        Obstacle::Preparing => terms::Obstacle::Preparing,
+        Obstacle::Refused => terms::Obstacle::Refused,
+    }
+}
+
+/// The sites of the model.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sites(pub(super) Vec<terms::Site>);
+
+impl Obstacles for Sites {
+    fn find(
+        &self,
+        kind: Obstacle,
+        app: &Application,
+        (_, version): (Direction, Version),
+        among: &Clusters,
+    ) -> Clusters {
+        let Some(number) = version.release else { return Clusters::new() };
+        let commit = app.releases[number].commit as usize;
+        among.iter().filter(|cluster| self.0[*cluster as usize].obstacle_to(commit) == Some(obstacle(kind))).collect()
     }
 }
 
@@ -126,6 +167,7 @@ pub(super) fn hold(hold: Hold) -> terms::Hold {
         Hold::Dependency => terms::Hold::Dependency,
         Hold::Window => terms::Hold::Window,
         Hold::Slot => terms::Hold::Slot,
+        Hold::Obstacle(kind) => terms::Hold::Obstacle(obstacle(kind)),
         Hold::Wave(cluster) => terms::Hold::Wave(cluster.map(|cluster| cluster as usize)),
         Hold::Doubt(cluster) => terms::Hold::Doubt(cluster as usize),
         Hold::Untried(cluster) => terms::Hold::Untried(cluster as usize),

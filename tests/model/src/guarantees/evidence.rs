@@ -2,7 +2,7 @@
 
 use super::ledger::Soak;
 use super::{Finding, Update, require};
-use crate::terms::{Cluster, Field, Metrics, Value, Verdict, Wave, matches};
+use crate::terms::{Amount, Cluster, Field, Metrics, Value, Verdict, Wave, matches};
 
 fn is_enough(soak: Soak, wave: &Wave) -> bool {
     let secs = if wave.has_metric_gate { soak.with_good_metrics_secs } else { soak.secs };
@@ -12,7 +12,7 @@ fn is_enough(soak: Soak, wave: &Wave) -> bool {
 impl Update<'_> {
     pub(super) fn has_evidence(self) -> Finding {
         require(self.earlier().all(Self::has_shown), "an earlier wave has not shown that the release works")?;
-        if self.earlier().next().is_none() || self.is_expedited() {
+        if self.earlier().next().is_none() || self.is_expedited() || self.wave().continues() {
             return Ok(());
         }
         let is_elsewhere = |(field, value): (Field, Value)| {
@@ -76,8 +76,8 @@ impl Update<'_> {
         let is_candidate = |cluster: &Cluster| {
             if self.wave().take.is_some() { self.selects(*cluster) } else { self.is_member(*cluster) }
         };
-        let needs_witness =
-            self.clusters().filter(is_candidate).filter(is_settled).any(|cluster| self.is_novel_in(cluster));
+        let needs_witness = !self.wave().continues()
+            && self.clusters().filter(is_candidate).filter(is_settled).any(|cluster| self.is_novel_in(cluster));
         let may_testify = |cluster: &Cluster| self.selects(*cluster) || !is_settled(cluster);
         let has_witness = self.clusters().filter(may_testify).any(|cluster| self.has_soaked(cluster));
         let stage = self.wave().stage;
@@ -88,13 +88,17 @@ impl Update<'_> {
         self.is_expedited() || missing <= self.budget() && (has_witness || !needs_witness) && !is_deserted
     }
 
-    /// The largest budget that the wave can have had.
-    fn budget(self) -> usize {
+    /// The largest number of clusters that an amount of the wave can have meant.
+    pub(super) fn at_most(self, amount: Amount) -> usize {
         let may_be_member = |cluster: &Cluster| {
             let record = self.record(*cluster);
             self.selects(*cluster) || record.stage.is_some() && record.disturbed_at >= Some(self.commit)
         };
-        self.clusters().filter(may_be_member).count() * self.wave().budget_percent / 100
+        amount.of(self.clusters().filter(may_be_member).count())
+    }
+
+    fn budget(self) -> usize {
+        if self.wave().continues() { self.clusters().len() } else { self.at_most(self.wave().budget) }
     }
 
     pub(super) fn spreads_no_harm(self) -> Finding {

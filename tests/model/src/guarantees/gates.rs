@@ -15,6 +15,7 @@ impl Update<'_> {
             "a freeze is skipped",
         )?;
         require(site.is_window_open || !self.wave().has_windows || self.is_expedited(), "a window is skipped")?;
+        require(site.obstacle_to(self.commit).is_none(), "a cluster gets content that it must not")?;
         require(record.skipped_through < Some(self.commit), "a skipped cluster changes")?;
         require(record.content.is_none() || !self.ledger().paused.contains(&stage), "a pause is skipped")?;
         require(!self.checker.awaits_resume && !record.differs_since_restore, "a restored hub acts on a guess")?;
@@ -30,7 +31,10 @@ impl Update<'_> {
                 && self.came_in_this_wave(*other)
         };
         let updating = self.clusters().filter(is_updating).count();
-        require(self.wave().max_concurrent.is_none_or(|limit| updating < limit), "too many clusters update at once")?;
+        require(
+            self.wave().max_concurrent.is_none_or(|limit| updating < self.at_most(limit).max(1)),
+            "too many clusters update at once",
+        )?;
         let dependencies = &self.checker.history[self.commit].declarations[self.id].dependencies;
         require(dependencies.iter().all(|dependency| self.is_met(dependency)), "a dependency is skipped")
     }
@@ -52,7 +56,8 @@ impl Update<'_> {
         match self.wave().take {
             Some(take) => {
                 self.selects(self.cluster)
-                    && self.clusters().filter(is_planned).count() < take.max(self.wave().cover.len())
+                    && self.clusters().filter(is_planned).count()
+                        < self.at_most(take).max(1) + self.wave().cover.len().saturating_sub(1)
             }
             None => self.is_member(self.cluster),
         }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::{Checker, Guarantee, require};
-use crate::terms::{Cluster, Commit, Content, Declaration, Field, Metrics, Site, Stage, Value, Verdict, matches};
+use crate::terms::{
+    Cluster, Commit, Content, Declaration, Field, Metrics, Obstacle, Offline, Site, Stage, Value, Verdict, matches,
+};
 
 #[derive(Debug, Hash)]
 pub struct Pushed {
@@ -161,6 +163,7 @@ impl Checker {
                     || site.is_suspended
                     || site.is_frozen
                     || is_unsettled
+                    || matches!(site.obstacle, Some((Obstacle::Unfit, _)))
                     || seen.verdict == Verdict::NoEvidence
                 {
                     record.absent_at = now;
@@ -192,6 +195,13 @@ impl Checker {
     pub fn hear(&mut self, id: usize, stage: Stage, event: Event) {
         let now = Some(self.head().commit.number);
         if let Event::Failed { commit, .. } = event {
+            let mut waves = self.history[commit].declarations[id].waves.iter();
+            let fails_offline = waves.any(|wave| wave.stage == stage && wave.offline == Offline::Fail);
+            for (record, site) in self.records[id].iter_mut().zip(&self.sites) {
+                record
+                    .faulty
+                    .extend((fails_offline && !site.is_online && record.stage == Some(stage)).then_some(commit));
+            }
             let is_faulty = self.records[id].iter().any(|record| record.faulty.contains(&commit));
             self.note(Guarantee::WayBack, None, require(is_faulty, "a good release is marked as failed"));
         }

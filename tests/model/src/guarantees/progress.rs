@@ -1,7 +1,7 @@
 //! Guarantee 6: the fleet gets to Git's head, and a rollback ends.
 
 use super::{Checker, Guarantee, Update, require};
-use crate::terms::{Cluster, RENDERING};
+use crate::terms::{Cluster, Offline, RENDERING};
 
 impl Checker {
     /// Whether the cluster is connected, and so are those in which the application has a dependency.
@@ -36,8 +36,10 @@ impl Checker {
                 let has_way_back = was_there && self.is_proven_base(id, cluster, base);
                 last.goes_back && last.allowed.is_empty() && is_undone && has_way_back
             });
-            let finding =
-                require(!is_left || !site.is_online || site.is_suspended, "a rollback leaves a cluster behind");
+            let finding = require(
+                !is_left || !site.is_online || site.is_suspended || site.obstacle.is_some(),
+                "a rollback leaves a cluster behind",
+            );
             self.note(Guarantee::Progress, Some((id, cluster)), finding);
         }
     }
@@ -62,7 +64,7 @@ impl Checker {
             let is_witness = |other: Cluster| {
                 other != cluster && wave.is_member(other) && wave.has_soaked(other) && wave.is_novel_in(other)
             };
-            wave.is_member(cluster) && wave.clusters().any(is_witness)
+            wave.wave().offline == Offline::Skip && wave.is_member(cluster) && wave.clusters().any(is_witness)
         });
         let record = &self.records[id][cluster];
         let is_innocent =

@@ -2,7 +2,7 @@
 
 use super::ledger::Stopped;
 use super::{Checker, Finding, Guarantee, Update, require};
-use crate::terms::{Cluster, Content, FIELDS, RENDERING, changes};
+use crate::terms::{Cluster, Content, FIELDS, OnFailure, RENDERING, Wave, changes};
 
 impl Update<'_> {
     pub(super) fn respects_stops(self) -> Finding {
@@ -93,9 +93,14 @@ impl Checker {
         let is_ordered = self.ledgers[id].stopped.iter().any(|stopped| stopped.goes_back && covers(stopped));
         let waves = &self.history[current].declarations[id].waves;
         let is_faulty = self.records[id].iter().any(|record| record.faulty.contains(&current));
-        require(is_ordered || is_faulty && waves.iter().any(|wave| wave.rolls_back), "a good release is rolled back")?;
+        let rolls_back = |wave: &Wave| matches!(wave.on_failure, OnFailure::RollBack | OnFailure::RollBackBeforeHooks);
+        require(is_ordered || is_faulty && waves.iter().any(rolls_back), "a good release is rolled back")?;
         require(commit < record.commit, "a rollback goes forward")?;
         require(self.sites[cluster].is_online && !self.sites[cluster].is_suspended, "a suspended cluster goes back")?;
+        require(
+            commit.and_then(|commit| self.sites[cluster].obstacle_to(commit)).is_none(),
+            "a rollback passes an obstacle",
+        )?;
         if record.has_run.contains(&content) {
             return Ok(());
         }

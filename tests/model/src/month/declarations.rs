@@ -6,7 +6,7 @@ use tests_months::CLUSTERS;
 use tests_months::git::{App, EXTRAS, Env, Quality, Revision, Scope, Tag, Tree};
 use tests_months::setup::{self, DEADLINE_MILLIS, Layout, SOAK_MILLIS, Setup};
 
-use crate::terms::{Declaration, Dependency, Field, Label, Setting, Stage, Value, Wave};
+use crate::terms::{Amount, Declaration, Dependency, Field, Label, Offline, OnFailure, Setting, Stage, Value, Wave};
 use crate::world::{Effect, Flaw};
 
 // Labels 0 to 2 are the environments, 10 and up name a cluster, and 20 and up a site.
@@ -26,6 +26,45 @@ pub struct Shape {
     pub setup: Setup,
     /// Three clusters and two waves: a canary and the rest, or staging and production.
     pub is_small: bool,
+    pub variation: Option<Variation>,
+}
+
+/// A setting that the months' setups do not have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Variation {
+    /// The hub remembers only two releases, so that a month makes it forget some.
+    ShortMemory,
+    /// A cluster that connects again gains or loses an obstacle.
+    Obstacles,
+    /// Percentages for `take` and `maxConcurrent`, and a number for `failureBudget`.
+    OtherAmounts,
+    OnFailure(OnFailure),
+    Offline(Offline),
+}
+
+impl Variation {
+    pub const ALL: [Self; 7] = [
+        Self::ShortMemory,
+        Self::Obstacles,
+        Self::OtherAmounts,
+        Self::OnFailure(OnFailure::RollBackBeforeHooks),
+        Self::OnFailure(OnFailure::Continue),
+        Self::Offline(Offline::Wait),
+        Self::Offline(Offline::Fail),
+    ];
+
+    fn apply(self, wave: &mut Wave) {
+        match self {
+            Self::ShortMemory | Self::Obstacles => {}
+            Self::OtherAmounts => {
+                wave.take = wave.take.and(Some(Amount::percent(70)));
+                wave.max_concurrent = Some(Amount::percent(70));
+                wave.budget = Amount::count(1);
+            }
+            Self::OnFailure(on_failure) => wave.on_failure = on_failure,
+            Self::Offline(offline) => wave.offline = offline,
+        }
+    }
 }
 
 fn manifest(app: App) -> Field {
@@ -129,6 +168,9 @@ impl Shape {
         settings.extend(content.values.iter().map(|(scope, tag)| setting(manifest(app) + 1, *tag, *scope)));
         settings.extend(content.has_config_map.then(|| setting(CONFIG_MAP, Tag::default(), Scope::Fleet)));
         let mut waves = self.waves(tree, app);
+        if let Some(variation) = self.variation {
+            waves.iter_mut().for_each(|wave| variation.apply(wave));
+        }
         if self.is_small {
             let unused = if self.setup.web == Layout::Stages { ["dev", "canary"] } else { ["lab"; 2] };
             waves.retain(|wave| !unused.contains(&wave.name));
@@ -157,11 +199,11 @@ impl Shape {
                 selector: selector.iter().copied().chain(has_stages.then_some(env as Label)).collect(),
                 soak_secs: Some((SOAK_MILLIS / 1_000) as u32),
                 grace_secs,
-                max_concurrent: setup.updates_one_at_a_time.then_some(1),
-                budget_percent: if reverts_at_site { 50 } else { 0 },
+                max_concurrent: setup.updates_one_at_a_time.then_some(Amount::count(1)),
+                budget: Amount::percent(if reverts_at_site { 50 } else { 0 }),
                 has_metric_gate: setup.has_metric_gates,
                 has_windows: setup.has_windows && env == Env::Prod,
-                rolls_back: setup.rolls_back,
+                on_failure: if setup.rolls_back { OnFailure::RollBack } else { OnFailure::Pause },
                 reverts_at_site,
                 ..Wave::default()
             }
@@ -172,7 +214,7 @@ impl Shape {
             false => vec![wave("lab", Env::Dev, &[LAB])],
         };
         waves.push(Wave {
-            take: setup.takes_canary.then_some(1),
+            take: setup.takes_canary.then_some(Amount::count(1)),
             cover: if setup.takes_canary && setup.covers_regions { vec![EU, US] } else { Vec::new() },
             approvals: people * usize::from(setup.approves_canary),
             ..wave("canary", Env::Prod, if setup.takes_canary { &[] } else { &[CANARY] })

@@ -11,6 +11,14 @@ impl Hub {
         }
     }
 
+    /// The cluster has run a hook of its release.
+    pub fn report_hook(&mut self, id: usize, cluster: Cluster) {
+        let deployment = &self.apps[id].deployments[cluster];
+        if let Some((number, stage)) = deployment.release().zip(deployment.stage) {
+            self.apps[id].releases[number].stages[stage].has_run_hook = true;
+        }
+    }
+
     /// Counts time for the trials of connected clusters. A count stops at the longest time that a rule asks for.
     pub fn elapse(&mut self, secs: u32) {
         for id in 0..self.apps.len() {

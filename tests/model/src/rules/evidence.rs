@@ -14,7 +14,8 @@ impl Turn<'_> {
             return Some(if is_doubted { Hold::Doubt(cluster) } else { Hold::Wave(Some(cluster)) });
         }
         let changed: Vec<Cluster> = self.changed().collect();
-        let has_witness = self.members().any(|cluster| changed.contains(&cluster) && self.is_done(cluster));
+        let testifies = |cluster: Cluster| self.is_done(cluster) || self.wave().continues() && self.has_failed(cluster);
+        let has_witness = self.members().any(|cluster| changed.contains(&cluster) && testifies(cluster));
         if !changed.is_empty() && !has_witness && self.hub.follows(Rule::Witness) {
             return Some(Hold::Wave(self.members().find(|cluster| changed.contains(cluster)).or(Some(changed[0]))));
         }
@@ -25,11 +26,13 @@ impl Turn<'_> {
         self.earlier_doubt().or_else(|| self.own_doubt(false)).map(Hold::Doubt)
     }
 
-    /// Whether the cluster can try the release now.
+    /// Whether the cluster can try the release now, or `offline: wait` waits for it.
     pub(super) fn is_available(self, cluster: Cluster) -> bool {
+        let is_reachable = self.hub.sites[cluster].is_online || self.wave().offline == Offline::Wait;
+        let is_behind = self.deployment(cluster).release() < Some(self.release.number);
         match self.is_in(cluster) {
-            true => self.hub.sites[cluster].is_online && self.verdict(cluster) != Some(Verdict::NoEvidence),
-            false => self.absence(cluster).is_none() && self.deployment(cluster).release() < Some(self.release.number),
+            true => is_reachable && self.verdict(cluster) != Some(Verdict::NoEvidence),
+            false => self.absence_if(is_reachable, cluster).is_none() && is_behind,
         }
     }
 
@@ -84,7 +87,7 @@ impl Turn<'_> {
 
     /// After the first wave: a cluster of this wave or an earlier one of the stage that is already trying one of this cluster's untried changes.
     pub(super) fn pioneer(self, cluster: Cluster) -> Option<Cluster> {
-        if self.earlier().next().is_none() || self.stage().is_expedited {
+        if self.earlier().next().is_none() || self.stage().is_expedited || self.wave().continues() {
             return None;
         }
         let content = self.content(cluster);
@@ -136,7 +139,7 @@ impl Turn<'_> {
             let is_updated = self.deployment(cluster).release() == Some(self.release.number);
             is_updated && self.verdict(cluster) != Some(Verdict::Starting) && self.hub.is_in_doubt(self.app, cluster)
         };
-        let troubled = self.members().filter(|cluster| self.is_troubled(*cluster));
+        let troubled = self.members().filter(|cluster| self.is_troubled(*cluster) || self.is_missing(*cluster));
         troubled.filter(|cluster| !goes_first || is_failing(*cluster)).nth(self.budget())
     }
 

@@ -69,6 +69,7 @@ pub struct StageMark {
     pub is_hotfix: bool,
     pub is_expedited: bool,
     pub passes_freezes: bool,
+    pub has_run_hook: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

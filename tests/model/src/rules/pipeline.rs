@@ -69,11 +69,14 @@ impl Turn<'_> {
     /// Whether some cluster needs only time to get further with this release.
     fn is_advancing(self) -> bool {
         let needs_time = |cluster: Cluster| match self.deployment(cluster).verdict() {
-            _ if !self.is_in(cluster) => matches!(self.hold(cluster), None | Some(Hold::Window)),
+            _ if !self.is_in(cluster) => {
+                matches!(self.hold(cluster), None | Some(Hold::Window | Hold::Obstacle(Obstacle::Preparing)))
+            }
             Some(Verdict::Starting) => true,
             _ => self.is_on_course(cluster) && !self.is_done(cluster),
         };
-        let mut available = self.members().filter(|cluster| self.is_available(*cluster));
+        let mut available =
+            self.members().filter(|cluster| self.hub.sites[*cluster].is_online && self.is_available(*cluster));
         !self.has_passed() && !self.is_overtaken() && self.clearance_hold().is_none() && available.any(needs_time)
     }
 
@@ -82,6 +85,7 @@ impl Turn<'_> {
     fn choose_canaries(self) -> Vec<Cluster> {
         let Some(take) = self.wave().take else { return Vec::new() };
         let changed: Vec<Cluster> = self.changed().collect();
+        let take = take.of(changed.len()).max(1);
         let previous = self.older().rfind(|older| older.has_begun());
         let is_kept = |cluster: Cluster| match self.is_in(cluster) || self.has_failed(cluster) {
             true => self.mark().canaries.contains(&cluster),

@@ -9,7 +9,7 @@ impl Hub {
             let failure = self.turns(app, &app.releases[number]).find_map(|turn| Some((turn, turn.failure()?)));
             let Some((turn, clusters)) = failure else { continue };
             let stage = turn.wave().stage;
-            let standing = if turn.wave().rolls_back { Standing::RolledBack } else { Standing::Failed };
+            let standing = if turn.rolls_back() { Standing::RolledBack } else { Standing::Failed };
             // Whatever comes next is tried in the first wave, so a failure there has no suspects to hold.
             let suspects = clusters.into_iter().flat_map(|cluster| turn.suspect_changes(cluster)).collect();
             let cause = Cause::Failure(if turn.index == 0 { Vec::new() } else { suspects });
@@ -66,9 +66,11 @@ impl Turn<'_> {
         if !slow.is_empty() && !self.has_passed() {
             return Some(slow);
         }
-        let troubled = self.members().filter(|cluster| self.deployment(*cluster).trouble == number);
-        let failed: Vec<Cluster> = troubled.filter(|cluster| self.has_failed(*cluster)).collect();
-        (failed.len() > self.budget()).then_some(failed)
+        let is_due = !self.is_overtaken() && self.clearance_hold().is_none();
+        let has_failed = |cluster: Cluster| self.deployment(cluster).trouble == number && self.has_failed(cluster);
+        let count =
+            self.members().filter(|cluster| has_failed(*cluster) || is_due && self.is_missing(*cluster)).count();
+        (count > self.budget()).then(|| self.members().filter(|cluster| has_failed(*cluster)).collect())
     }
 
     fn suspect_changes(self, cluster: Cluster) -> impl Iterator<Item = (Cluster, Field)> {

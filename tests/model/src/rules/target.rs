@@ -90,8 +90,7 @@ impl Hub {
     fn back(&self, app: &App, cluster: Cluster) -> Option<Move> {
         let deployment = &app.deployments[cluster];
         let turn = self.turn_of(app, &app.releases[deployment.release()?], cluster)?;
-        let is_asked =
-            turn.stage().standing == Standing::RolledBack || turn.wave().rolls_back && turn.has_failed(cluster);
+        let is_asked = turn.stage().standing == Standing::RolledBack || turn.rolls_back() && turn.has_failed(cluster);
         let site = self.sites[cluster];
         let is_reachable = site.is_online && !site.is_suspended;
         if !(is_asked && is_reachable && turn.has_slot(cluster) && self.follows(Rule::Rollbacks)) {
@@ -106,7 +105,12 @@ impl Hub {
         };
         let versions = deployment.worked.iter().copied().chain(passed.map(|turn| turn.version(cluster)));
         let version = versions.filter(is_good).max_by_key(|version| version.release)?;
-        Some(Move { app: app.id, cluster, version, wave: None })
+        let obstacle = version.release.and_then(|number| self.obstacle(cluster, &app.releases[number]));
+        obstacle.is_none().then_some(Move { app: app.id, cluster, version, wave: None })
+    }
+
+    fn obstacle(&self, cluster: Cluster, release: &Release) -> Option<Obstacle> {
+        self.follows(Rule::Obstacles).then(|| self.sites[cluster].obstacle_to(release.commit))?
     }
 
     /// Why a release is not cleared for one of its waves. `Hold::Withdrawn` also stands for an overtaken release.
@@ -145,15 +149,20 @@ impl Turn<'_> {
 
     /// A hold of the cluster itself. Its wave goes on without it.
     pub(super) fn absence(self, cluster: Cluster) -> Option<Hold> {
+        self.absence_if(self.hub.sites[cluster].is_online, cluster)
+    }
+
+    pub(super) fn absence_if(self, is_reachable: bool, cluster: Cluster) -> Option<Hold> {
         let site = self.hub.sites[cluster];
         let deployment = self.deployment(cluster);
         let is_unsettled = deployment.trial.is_none() && self.app.deployments.iter().any(|other| other.is_unconfirmed);
         first([
             (Hold::Defect, self.app.has_defect),
-            (Hold::Offline, !site.is_online),
+            (Hold::Offline, !is_reachable),
             (Hold::Recovery, self.hub.awaits_resume || deployment.is_unconfirmed || is_unsettled),
             (Hold::Suspended, site.is_suspended),
             (Hold::Frozen, site.is_frozen && !self.stage().passes_freezes && self.hub.follows(Rule::Freezes)),
+            (Hold::Obstacle(Obstacle::Unfit), self.hub.obstacle(cluster, self.release) == Some(Obstacle::Unfit)),
         ])
     }
 
@@ -171,6 +180,7 @@ impl Turn<'_> {
             .or_else(|| self.earlier_doubt().map(Hold::Doubt))
             .or_else(|| is_at_risk.then(|| self.own_doubt(self.is_troubled(cluster)))?.map(Hold::Doubt))
             .or_else(|| self.pioneer(cluster).map(Hold::Untried))
+            .or_else(|| self.hub.obstacle(cluster, self.release).map(Hold::Obstacle))
             .or_else(|| dependencies.any(|dependency| self.awaits(dependency, cluster)).then_some(Hold::Dependency))
             .or_else(|| (needs_window && !self.hub.sites[cluster].is_window_open).then_some(Hold::Window))
             .or_else(|| (!self.has_slot(cluster)).then_some(Hold::Slot))
@@ -179,7 +189,8 @@ impl Turn<'_> {
     fn has_slot(self, cluster: Cluster) -> bool {
         let others = self.members().filter(|other| *other != cluster && self.hub.sites[*other].is_online);
         let updating = others.filter(|other| self.verdict(*other) == Some(Verdict::Starting));
-        let is_full = self.wave().max_concurrent.is_some_and(|limit| updating.count() >= limit);
+        let is_full =
+            self.wave().max_concurrent.is_some_and(|limit| updating.count() >= limit.of(self.members().count()).max(1));
         !(is_full && self.hub.follows(Rule::Slots) || self.would_confuse_the_site(cluster))
     }
 

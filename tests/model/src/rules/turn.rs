@@ -86,7 +86,18 @@ impl<'a> Turn<'a> {
     }
 
     pub(super) fn budget(self) -> usize {
-        self.members().count() * self.wave().budget_percent / 100
+        if self.wave().continues() { self.hub.sites.len() } else { self.wave().budget.of(self.members().count()) }
+    }
+
+    pub(super) fn rolls_back(self) -> bool {
+        let is_before_hooks = self.wave().on_failure == OnFailure::RollBackBeforeHooks && !self.stage().has_run_hook;
+        self.wave().on_failure == OnFailure::RollBack || is_before_hooks
+    }
+
+    /// Whether `offline: fail` counts the cluster as failed.
+    pub(super) fn is_missing(self, cluster: Cluster) -> bool {
+        let is_left_behind = !self.hub.sites[cluster].is_online && !self.is_in(cluster);
+        self.wave().offline == Offline::Fail && !self.has_passed() && is_left_behind
     }
 
     /// The waves that the release goes through before this one, nearest first. A hotfix starts in its own stage.

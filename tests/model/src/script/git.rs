@@ -4,7 +4,9 @@ use std::rc::Rc;
 use std::str::FromStr;
 
 use super::Outcome;
-use crate::terms::{Cluster, Declaration, Dependency, Field, Label, RENDERING, Setting, Value, Wave};
+use crate::terms::{
+    Amount, Cluster, Declaration, Dependency, Field, Label, Offline, OnFailure, RENDERING, Setting, Value, Wave,
+};
 use crate::world::{Effect, Flaw, World};
 
 const GRACE_SECS: u32 = 30;
@@ -29,6 +31,11 @@ pub(super) struct Git {
 
 pub(super) fn number<T: FromStr>(text: &str) -> Outcome<T> {
     text.parse().map_err(|_| format!("{text} is not a number"))
+}
+
+fn amount(text: &str) -> Outcome<Amount> {
+    text.strip_suffix('%')
+        .map_or_else(|| number(text).map(Amount::count), |percent| number(percent).map(Amount::percent))
 }
 
 fn intern(names: &mut Vec<String>, name: &str) -> usize {
@@ -174,14 +181,18 @@ impl Git {
                     match word.split_once('=').unwrap_or((word, "1")) {
                         ("select", labels) => wave.selector = self.selector(labels),
                         ("cover", labels) => wave.cover = self.selector(labels),
-                        ("take", count) => wave.take = Some(number(count)?),
+                        ("take", count) => wave.take = Some(amount(count)?),
                         ("approval", count) => wave.approvals = number(count)?,
                         ("soak", secs) => wave.soak_secs = Some(number(secs)?),
-                        ("max", count) => wave.max_concurrent = Some(number(count)?),
-                        ("budget", percent) => wave.budget_percent = number(percent)?,
+                        ("max", count) => wave.max_concurrent = Some(amount(count)?),
+                        ("budget", count) => wave.budget = amount(count)?,
                         ("gate", _) => wave.has_metric_gate = true,
                         ("window", _) => wave.has_windows = true,
-                        ("rollback", _) => wave.rolls_back = true,
+                        ("rollback", "before-hooks") => wave.on_failure = OnFailure::RollBackBeforeHooks,
+                        ("rollback", _) => wave.on_failure = OnFailure::RollBack,
+                        ("continue", _) => wave.on_failure = OnFailure::Continue,
+                        ("offline", "wait") => wave.offline = Offline::Wait,
+                        ("offline", "fail") => wave.offline = Offline::Fail,
                         ("reverts", _) => wave.reverts_at_site = true,
                         _ => return Err(format!("unknown setting {word}")),
                     }

@@ -3,7 +3,7 @@
 use super::{DAY_SECS, STEP_SECS, World};
 use crate::guarantees::Seen;
 use crate::rules::App;
-use crate::terms::{Cluster, Content, Field, Label, Metrics, RENDERING, Site, Value, Verdict, matches};
+use crate::terms::{Cluster, Content, Field, Label, Metrics, Obstacle, RENDERING, Site, Value, Verdict, matches};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Place {
@@ -14,6 +14,8 @@ pub struct Place {
     pub is_cut_off: bool,
     pub is_suspended: bool,
     pub is_suspended_on_site: bool,
+    /// With the first commit that it concerns.
+    pub obstacle: Option<(Obstacle, usize)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -101,6 +103,7 @@ impl World {
                 Windows::Closed => false,
                 Windows::Daily { later } => secs % DAY_SECS / 60 == if labels.contains(&later) { 2 } else { 0 },
             },
+            obstacle: place.obstacle,
         };
         self.places.iter().zip(&self.checker.head().commit.labels).map(site).collect()
     }

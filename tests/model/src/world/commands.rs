@@ -3,7 +3,7 @@
 use super::World;
 use crate::guarantees::Event;
 use crate::rules::{App, Cause, Progress, Release, Standing};
-use crate::terms::{Cluster, Command, Hold, Number, Stage, Verdict};
+use crate::terms::{Cluster, Command, Hold, Number, Offline, Stage, Verdict};
 
 /// A command as typed. Commits have their numbers, and waves count from the stage's first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,12 +78,23 @@ impl World {
         let has_failed = |content| self.hub.apps[id].deployments.iter().any(|one| one.failed.contains(&content));
         let failed = deployments
             .filter(|(_, one)| one.stage == Some(stage) && one.trouble.is_some() && has_failed(one.content()));
-        let skips: Vec<Command> = failed.map(|(cluster, _)| Command::Skip(cluster, release)).collect();
-        for command in [Command::Resume, Command::Retry(release)].into_iter().chain(skips) {
-            self.tell(id, stage, command);
-        }
-        self.decide();
+        let failed = failed.map(|(cluster, _)| cluster).collect();
+        self.tell(id, stage, Command::Resume);
+        self.retry_without(id, stage, release, failed);
         Some(())
+    }
+
+    /// It also skips the clusters for which `offline: fail` would fail the release again at once.
+    pub(super) fn retry_without(&mut self, id: usize, stage: Stage, release: Number, mut skipped: Vec<Cluster>) {
+        let app = &self.hub.apps[id];
+        let mut waves = app.releases[release].declaration.waves.iter();
+        if waves.any(|wave| wave.stage == stage && wave.offline == Offline::Fail) {
+            let offline = (0..self.places.len()).filter(|cluster| !self.hub.sites[*cluster].is_online);
+            skipped.extend(offline.filter(|cluster| app.deployments[*cluster].stage == Some(stage)));
+        }
+        self.tell(id, stage, Command::Retry(release));
+        skipped.into_iter().for_each(|cluster| self.tell(id, stage, Command::Skip(cluster, release)));
+        self.decide();
     }
 
     fn approval(&self, id: usize, stage: Stage, commit: Option<usize>, wave: Option<usize>) -> Option<Command> {

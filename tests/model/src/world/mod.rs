@@ -15,12 +15,14 @@ use crate::engine::Engine;
 use crate::guarantees::{Checker, Event, Pushed};
 use crate::rules::{Cause, Hub, Trial};
 use crate::switches::Rule;
-use crate::terms::{Cluster, Commit, Content, Declaration, FIELDS, Label, Move, Value};
+use crate::terms::{Cluster, Commit, Content, Declaration, FIELDS, Field, Label, Move, Value};
 
 /// Time passes in steps of this length. An update takes one step to start.
 pub const STEP_SECS: u32 = 10;
 const DAY_SECS: u32 = 240;
 const REMEMBERED: usize = 20;
+/// A change of this field runs a hook.
+const HOOK: Field = 0;
 
 #[derive(Clone, Debug, Default)]
 pub struct World {
@@ -233,7 +235,14 @@ impl World {
             )
         });
         self.checker.see_move(step.app, step.cluster, commit, step.version.content, step.wave);
-        self.workloads[step.app][step.cluster].start(step.version.content);
+        let workload = &mut self.workloads[step.app][step.cluster];
+        let runs_hook =
+            step.wave.is_some() && workload.content.is_some_and(|old| old[HOOK] != step.version.content[HOOK]);
+        workload.start(step.version.content);
+        if runs_hook {
+            self.hub.report_hook(step.app, step.cluster);
+            self.engine.iter_mut().for_each(|engine| engine.report_hook(step.app, step.cluster));
+        }
     }
 
     #[must_use]

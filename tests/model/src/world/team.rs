@@ -79,6 +79,7 @@ impl World {
             place.is_observing = false;
             place.is_suspended = false;
             place.is_suspended_on_site = false;
+            place.obstacle = None;
         }
         self.resume_hub();
         let mut answers = Answers::new();
@@ -112,7 +113,10 @@ impl World {
             }
             *answers.entry(question.answer).or_default() += 1;
             given.push(question);
-            self.run(question.id, question.stage, question.command);
+            match question.command {
+                Command::Retry(release) => self.retry_without(question.id, question.stage, release, Vec::new()),
+                command => self.run(question.id, question.stage, command),
+            }
         }
         self.checker.at_end();
     }
