@@ -89,7 +89,7 @@ fn generated_months_keep_the_guarantees() {
     // These have broken a guarantee under earlier wordings of the rules.
     let saved = [
         2_033_887, 2_079_723, 5_023_397, 5_029_272, 5_064_175, 5_064_913, 7_033_838, 7_062_449, 7_062_927, 8_019_688,
-        8_019_809, 9_013_784, 10_064_928, 12_050_735, 12_088_517, 13_072_725, 13_095_783,
+        8_019_809, 9_013_784, 10_064_928, 12_050_735, 12_088_517, 13_072_725, 13_095_783, 16_003_065,
     ];
     let generated = (0..sample_or_whole(20, quick_or_full(200, 10_000))).map(|seed| (seed, Options::for_seed(seed)));
     let saved = saved.map(|seed| (seed, Options { variation: None, ..Options::for_seed(seed) }));

@@ -41,6 +41,9 @@ impl Proof {
 
     /// Those of the clusters to which the content gives an untried change.
     pub(crate) fn untried_in(&self, contents: &Contents, id: ContentId, among: &Clusters) -> Clusters {
+        if !self.has_passed {
+            return among.clone();
+        }
         let mut found = self.shared().map(|(field, value)| contents.holders(id, field, value, among)).union();
         let rest = among - &found;
         found.extend(self.private_in(contents, id, &rest).into_iter().map(|(cluster, _)| cluster));

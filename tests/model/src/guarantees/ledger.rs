@@ -192,18 +192,20 @@ impl Checker {
         }
     }
 
+    fn check_failure(&mut self, id: usize, stage: Stage, commit: usize) {
+        let mut waves = self.history[commit].declarations[id].waves.iter();
+        let fails_offline = waves.any(|wave| wave.stage == stage && wave.offline == Offline::Fail);
+        for (record, site) in self.records[id].iter_mut().zip(&self.sites) {
+            record.faulty.extend((fails_offline && !site.is_online && record.stage == Some(stage)).then_some(commit));
+        }
+        let is_faulty = self.records[id].iter().any(|record| record.faulty.contains(&commit));
+        self.note(Guarantee::WayBack, None, require(is_faulty, "a good release is marked as failed"));
+    }
+
     pub fn hear(&mut self, id: usize, stage: Stage, event: Event) {
         let now = Some(self.head().commit.number);
         if let Event::Failed { commit, .. } = event {
-            let mut waves = self.history[commit].declarations[id].waves.iter();
-            let fails_offline = waves.any(|wave| wave.stage == stage && wave.offline == Offline::Fail);
-            for (record, site) in self.records[id].iter_mut().zip(&self.sites) {
-                record
-                    .faulty
-                    .extend((fails_offline && !site.is_online && record.stage == Some(stage)).then_some(commit));
-            }
-            let is_faulty = self.records[id].iter().any(|record| record.faulty.contains(&commit));
-            self.note(Guarantee::WayBack, None, require(is_faulty, "a good release is marked as failed"));
+            self.check_failure(id, stage, commit);
         }
         let ledger = &mut self.ledgers[id];
         if let Event::Approved { commit, .. }
