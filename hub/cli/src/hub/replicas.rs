@@ -53,7 +53,7 @@ fn parse_id(text: &str) -> Result<u64> {
         .context("expected a replica id of 16 hexadecimal digits, as shown by `drover hub status`")
 }
 
-/// Lists the replicas. Exits 1 if one is unreachable, stalled or skewed or cannot become a voter, or the hub cannot deploy.
+/// Lists the replicas. Exits 1 if one is unreachable, stalled, skewed or older or cannot become a voter, or the hub cannot deploy.
 pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
     let response = client
         .status_call(async |mut hub| {
@@ -65,7 +65,9 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
     let explained = response.blockers.iter().filter_map(|blocker| blocker.unreachable_replica);
     let explained = Vec::from_iter(explained.map(|id| format!("{id:016x}")));
     let blockers: Vec<Blocker> = response.blockers.into_iter().map(Blocker::from).collect();
+    let older = describe_older(&replicas);
     let is_healthy = has_leader
+        && older.is_none()
         && !blockers.iter().any(|blocker| blocker.fault)
         && replicas.iter().all(|replica| replica.reachable && !replica.faulty && replica.not_voting_reason.is_none());
     let last_backup = response.backup_time.as_ref().map(|time| utc(proto_wire::unix_millis(time)));
@@ -79,8 +81,8 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
         output::push_line(&mut notes, &format!("Needs action: {}", blocker.message));
     }
     let unexplained = replicas.iter().filter(|replica| replica.reachable || !explained.contains(&replica.replica));
-    notes.extend(unexplained.flat_map(|replica| describe(replica, has_leader)));
-    notes.extend(describe_older(&replicas).into_iter().chain([backup]));
+    notes.extend(unexplained.flat_map(|replica| describe(replica, has_leader && older.is_none())));
+    notes.extend(older.into_iter().chain([backup]));
     let document = Replicas { applied_index: response.applied_index, replicas, last_backup, blockers };
     let is_text = matches!(arguments.output.format, Format::Table | Format::Wide);
     let rotation = if is_text && has_leader { super::rotate_ca::summary(&mut client).await } else { String::new() };
@@ -88,9 +90,9 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn describe(replica: &Replica, has_leader: bool) -> impl Iterator<Item = String> {
-    // Without a leader nothing can be removed, and the replica that answered may be the one that is cut off.
-    let unreachable = (has_leader && !replica.reachable).then(|| {
+/// Without a leader, the replica that answered may be the one that is cut off. An older one cannot reach upgraded ones.
+fn describe(replica: &Replica, is_view_reliable: bool) -> impl Iterator<Item = String> {
+    let unreachable = (is_view_reliable && !replica.reachable).then(|| {
         format!(
             "does not answer; start it or check the network to it, or if its data is lost, run `drover hub remove {}`",
             replica.replica
@@ -123,7 +125,7 @@ fn describe_older(replicas: &[Replica]) -> Option<String> {
     replicas.iter().any(is_older).then(|| {
         format!(
             "\nThe hub is not fully upgraded to this program's version, {} (fleet level {LEVEL}). Upgrade all replicas \
-             before the spokes; see docs/upgrading.md\n",
+             before the spokes. An upgraded replica shows as unreachable until a majority is upgraded; see docs/upgrading.md\n",
             env!("CARGO_PKG_VERSION")
         )
     })

@@ -78,6 +78,13 @@ impl Authenticator {
         min_applied_index: u64,
     ) -> Result<Caller, Status> {
         let presented = self.presented(request)?;
+        // Its state is stale, and no leader will come, so the caller must move on at once.
+        if self.replicas.awaits_upgrade_of_others() {
+            return Err(Status::unavailable(
+                "this replica is upgraded, and serves once a majority is; upgrade the next replica, or list the \
+                 addresses of the others in your context file",
+            ));
+        }
         let (state, is_stale) = match action.is_privileged() {
             true => (self.current_state().await?, false),
             false => self.state_at(min_applied_index).await?,

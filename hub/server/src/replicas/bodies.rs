@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{debug, info, warn};
 
-use super::connections::Traffic;
+use super::connections::{self, Traffic};
 use super::{Replicas, with_timeout};
 use crate::limits;
 use crate::metrics::Metrics;
@@ -65,7 +65,7 @@ impl Replicas {
                 while let Err(status) = this.send_missing(member.id, &bodies, &shared).await {
                     let is_slow = started.elapsed() >= Duration::from_secs(limits::BODY_REPLICATION_SLOW_SECS);
                     if is_slow && !std::mem::replace(&mut was_logged, true) {
-                        warn!(replica = %ReplicaId(member.id), reason = status.message(), "cannot send bodies to a replica; retrying");
+                        warn!(replica = %ReplicaId(member.id), reason = connections::cause(&status), "cannot send bodies to a replica; retrying");
                     }
                     tokio::time::sleep(RETRY_DELAY).await;
                 }

@@ -53,10 +53,11 @@ impl Replicas {
     /// this release, and the replicas of the old one serve until then.
     pub(crate) fn awaits_upgrade_of_others(&self) -> bool {
         let voters = self.voters();
+        let older = || voters.iter().filter(|id| self.status.remote().is_other_release(**id)).count();
         matches!(self.readiness(), Err(NotReady::NoLeader | NotReady::Faulty(Fault::NoLeader)))
             && !self.log().state().is_converted()
             && voters.contains(&self.own_id())
-            && voters.iter().any(|id| self.status.remote().is_other_release(*id))
+            && 2 * older() >= voters.len()
     }
 
     /// `None` if the replica is unreachable.

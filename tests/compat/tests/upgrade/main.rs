@@ -142,6 +142,12 @@ fn a_write_during_the_upgrade_survives_crashes_of_the_new_replicas(from: Baselin
     hub.fleet.use_programs(&new);
     hub.start_replica(1)?;
     hub.wait_ready(1)?;
+    if from.has_current_queries {
+        hub.leader()?;
+        let (code, status) = hub.try_drover("hub status")?;
+        ensure!(code == 1 && status.contains("not fully upgraded") && !status.contains("hub remove"), "{status}");
+    }
+    ensure_refusal_by_first_replica(&hub)?;
     hub.fleet.use_programs(&old);
     write_to_log(&hub, "old majority")?;
 
@@ -163,6 +169,21 @@ fn a_write_during_the_upgrade_survives_crashes_of_the_new_replicas(from: Baselin
     hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     hub.fleet.drover(&["wait", "--commit", &hub.fleet.repo.commit("two")?, "--timeout=2m"])?;
     hub.check_consistency(&["old majority".into(), "new majority".into()], &["a", "b"], &[])
+}
+
+fn ensure_refusal_by_first_replica(hub: &Replicas) -> Result<()> {
+    let mut context: Json = serde_json::from_slice(&std::fs::read(hub.fleet.context())?)?;
+    context["addresses"] = json!([format!("127.0.0.1:{}", std::fs::read_to_string(hub.dir(1).join("port"))?)]);
+    let path = hub.fleet.dir().join("first-replica.json");
+    std::fs::write(&path, context.to_string())?;
+    for line in ["get clusters", "freeze --all --for 1h --reason outage"] {
+        let mut command = hub.fleet.command("drover");
+        // An empty cache, which knows no other address.
+        command.args(line.split(' ')).env("DROVER_CONTEXT", &path).env("XDG_CACHE_HOME", hub.fleet.dir().join("empty"));
+        let error = fleet::run(command).err().with_context(|| format!("the new replica has served `{line}`"))?;
+        ensure!(error.to_string().contains("this replica is upgraded"), "{error}");
+    }
+    Ok(())
 }
 
 fn write_to_log(hub: &Replicas, reason: &str) -> Result<()> {
