@@ -409,7 +409,7 @@ fn publish_id(fleet: &Fleet, head: &Head<BundleUpdate>) -> Digest {
     Digest::of_parts([head.source.as_bytes(), head.commit.as_bytes(), &head.catalog.0, &fleet.revision().to_be_bytes()])
 }
 
-/// The rollout policy to publish; `None` until every replica supports rollouts. A bundle's first deployment cannot
+/// The rollout policy to publish; `None` if it updates all clusters at once. A bundle's first deployment cannot
 /// break anything, so it skips the soak times of the built-in waves.
 fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<RolloutPolicySpec>> {
     let single_wave = || Arc::new(RolloutPolicySpec::single_wave());

@@ -266,7 +266,7 @@ mod tests {
         assert!(matches!(request, PeerRequest::Snapshot(found) if found == part));
     }
 
-    /// The fixture was written by c34722b. Replicas of different releases exchange these bytes during an upgrade.
+    /// The fixture was written by c34722b. Other bytes need a new version of the messages.
     #[test]
     fn messages_keep_their_released_bytes() {
         let vote = Vote::new_committed(3, 9);

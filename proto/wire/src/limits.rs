@@ -25,9 +25,7 @@ pub const SYNC_FIELDS_BYTES_MAX: usize = LIVE_FIELDS_PER_BUNDLE_MAX * (LIVE_FIEL
 /// Encoded size of all of a cluster's suspensions.
 pub const SYNC_SUSPENSIONS_BYTES_MAX: usize = 256 * 1024;
 
-pub const SYNC_OBJECT_LIST_BYTES_MAX: usize = OBJECT_LIST_BYTES_MAX + 1024;
-const _: () = assert!(SYNC_OBJECT_LIST_BYTES_MAX <= SYNC_ANSWER_BYTES_MAX);
-
+const _: () = assert!(OBJECT_LIST_BYTES_MAX + 1024 <= SYNC_ANSWER_BYTES_MAX);
 const _: () = assert!(
     BUNDLES_PER_CLUSTER_MAX * (SOURCE_NAME_BYTES_MAX + 1 + BUNDLE_NAME_BYTES_MAX + 2 * 34 + 8)
         <= SYNC_HOLDING_BYTES_MAX

@@ -21,7 +21,7 @@ pub trait BearerMac {
     fn knows_bearer(&self, purpose: &str, content: &str, tag: &[u8]) -> bool;
 }
 
-/// The content of a session token or sign-in code. Replicas of different releases read it, so only add optional fields.
+/// The content of a session token or sign-in code. It outlives an upgrade, so only add optional fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Claims {

@@ -338,7 +338,7 @@ impl<'a> BundlePlan<'a> {
         self.holds.of(Reason::Guard) - (self.holds.of(Reason::Withdrawn) & &self.members.targeted)
     }
 
-    /// The moves in `clusters`, using only fields that every replica can read.
+    /// The moves in `clusters`.
     pub(super) fn moves(&self, fleet: &Fleet, hub: &Guard, clusters: &RoaringBitmap) -> AdmittedMoves {
         // A cluster that was pulled along by another bundle gets the goal, not the fallback.
         let moving = self.moving();

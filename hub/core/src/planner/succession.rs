@@ -87,7 +87,7 @@ impl RevertFinder {
     }
 }
 
-/// A rollout below level 11 cannot store what this module finds.
+/// A rollout from before 0.4.0 cannot store what this module finds.
 fn replaceable_rollout(bundle: &Bundle) -> Option<&Rollout> {
     bundle
         .rollout

@@ -1,6 +1,6 @@
 //! The results of operator commands: for each, its code, its stored form and its wording for clients.
 //!
-//! A result is stored, and relayed between replicas of any release, as a sentence. One template both writes and reads that
+//! A result is stored, and relayed between replicas, as a sentence. One template both writes and reads that
 //! sentence, so the two cannot drift apart. `main/web: goes on` is read as `RolloutResumed` and `main/web: resumed`.
 //!
 //! **The stored form is frozen**, like [`stored_text`](super::stored_text), and the code is API. The wording after `=>` may change.

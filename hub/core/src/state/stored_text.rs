@@ -1,8 +1,8 @@
 //! The strings that [`Fleet::apply`] stores besides [`results`](super::results), and the functions that read them back.
 //!
 //! **Do not reword these.** They are replicated state. Replicas compare state digests and stop the minority, so a replica
-//! with other text would be stopped after an upgrade. New wording needs a new [`LEVEL`](super::LEVEL), with the old text kept
-//! for lower levels. The same holds for [`time::utc`], [`time::format_duration`], [`Digest::short`], [`waves::title`]
+//! that replays its log with other text would be stopped. New wording needs a new [`LEVEL`](super::LEVEL), and a conversion
+//! in `hub/migrate`. The same holds for [`time::utc`], [`time::format_duration`], [`Digest::short`], [`waves::title`]
 //! and `counted`. Refusals are not stored and may change freely.
 
 use hub_desired::waves::{self, WaveGroup};

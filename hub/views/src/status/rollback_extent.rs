@@ -22,7 +22,7 @@ impl Extent {
         let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
         let remaining = not_rolled_back(bundle);
         if remaining.is_empty() {
-            // Below level 9, only the waves tell.
+            // For a record from before 0.2.0, only the waves tell.
             let is_running =
                 rollback.is_some_and(|rollback| rollback.is_in_progress() && !rollback.relapses.is_stored());
             if is_running { Self::InProgress } else { Self::Complete }

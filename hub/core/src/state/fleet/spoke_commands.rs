@@ -19,8 +19,7 @@ impl Fleet {
             .then(|| Command::Ca(CaEvent::Cluster { cluster: cluster.into(), incarnation, session, serial }))
     }
 
-    /// The command that stores the keys from a spoke's Hello; `None` if they are stored already, or while a replica could
-    /// not read the command.
+    /// The command that stores the keys from a spoke's Hello; `None` if they are stored already.
     #[must_use]
     pub fn age_recipients_of_spoke(
         &self,
@@ -75,8 +74,7 @@ impl Fleet {
         }))
     }
 
-    /// The command that stores the mode from a spoke's Hello; `None` if it is stored already, or while a replica could
-    /// not read the command.
+    /// The command that stores the mode from a spoke's Hello; `None` if it is stored already.
     #[must_use]
     pub fn mode_of_spoke(&self, cluster: &str, session: SessionId, observing: bool) -> Option<Command> {
         let known = self.clusters().get(cluster).filter(|known| known.session_id() == session)?;

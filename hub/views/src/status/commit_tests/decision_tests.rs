@@ -318,7 +318,7 @@ fn roll_back_a_hand_over(hub: &mut Hub) -> &mut Hub {
     hub.content("one", &["web", "moved"]);
     hub.content("db2", &["db", "shared", "moved"]);
     release(add_db(hub)).settle();
-    // As after a transfer below level 11, which `db` cannot follow back.
+    // As after a transfer from before 0.4.0, which `db` cannot follow back.
     Arc::make_mut(hub.fleet.edit_for_test().bundles.get_mut(WEB).unwrap()).edit_for_test().past_transfers.clear();
     hub.roll_back()
 }

@@ -28,7 +28,7 @@ pub(super) struct VersionTable {
     pub(super) confirmed: RoaringBitmap,
     /// Clusters with an incomplete version.
     pub(super) incomplete: RoaringBitmap,
-    /// The state that the rows describe, with the fleet's level and epoch.
+    /// The state that the rows describe, with the fleet's epoch.
     seen: (Arc<Bundle>, u64),
     /// Clusters whose row lacked a body.
     missing: RoaringBitmap,

@@ -113,7 +113,7 @@ impl TrackRecord {
 impl Bundle {
     /// The last pair that a cluster ran and that did not fail there, or else the one that is proven for it.
     pub(in crate::state::delivery) fn way_back(&self, cluster: ClusterId) -> Option<PairId> {
-        // A rollout from before level 11 has only the second.
+        // A rollout from before 0.4.0 has only the second.
         let before_rollout = self.rollout.as_ref().and_then(|rollout| *rollout.previous_pairs.get(&cluster)?);
         let candidates = [
             self.proofs.track_record.last_good.get(&cluster).copied(),

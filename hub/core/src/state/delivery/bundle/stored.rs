@@ -18,7 +18,7 @@ use crate::state::{
     QueuedGoal, Relabels, Release, RevertedChange, Revisions, RolloutRecord, Stage, TrackRecord, Verdicts, Withdrawal,
 };
 
-/// The parts of [`Bundle`] describe the fields. Those that older levels lack are left out while they are empty.
+/// The parts of [`Bundle`] describe the fields. Those that earlier releases lack are left out while they are empty.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoredBundle {

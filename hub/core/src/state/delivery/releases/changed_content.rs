@@ -1,4 +1,4 @@
-//! What one commit changed in each cluster's desired state. Recorded at fleet level 11 and later.
+//! What one commit changed in each cluster's desired state.
 //!
 //! A commit that was only queued, or that a stage left out, keeps no revision. This is then the only way to tell whether
 //! a later commit still has its change.

@@ -175,7 +175,7 @@ fn set_state(bundle: &mut Bundle, state: State) {
     }
 }
 
-/// For a bundle that the recovered state lacks, or that is from a level without receipts.
+/// For a bundle that the recovered state lacks, or that is from a release without receipts.
 pub(super) fn expect_receipts(handler: &DeliveryHandler<'_>, bundle: &mut Bundle) {
     if handler.recovery.pending().is_some() || bundle.assignments.pairs.is_empty() {
         bundle.proofs.recalled.get_or_insert_default();

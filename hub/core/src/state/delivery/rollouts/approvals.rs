@@ -40,7 +40,7 @@ pub struct ApprovalScope {
 }
 
 impl Rollout {
-    /// Below level 10, an approval gates only its own wave.
+    /// In a rollout from before 0.3.0, an approval gates only its own wave.
     fn first_gating_wave(&self, wave: u32) -> u32 {
         if self.approval_scope.is_stored() { 0 } else { wave }
     }

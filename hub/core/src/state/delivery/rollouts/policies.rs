@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `may.rollouts` no longer offers the rollout's waves | the clusters are held; it starts again once the bundle has a permitted policy |
 //! | the policy needs signed-in people, and its waves or approvals changed | it starts again |
-//! | a wave gets `approval: required` | from level 11, that gates the waves that have not begun |
+//! | a wave gets `approval: required` | that gates the waves that have not begun |
 
 use std::sync::Arc;
 

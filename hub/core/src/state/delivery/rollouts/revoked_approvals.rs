@@ -83,7 +83,7 @@ fn without_approvals_of(rollout: &Rollout, subject: &Subject) -> Option<Rollout>
 fn has_used_approval(rollout: &Rollout, wave: u32) -> bool {
     let by_ended_group = match rollout.turns.first_idle_wave {
         Some(idle) => wave < idle,
-        // No group has ended since the hub reached level 11.
+        // No group has ended since the hub was upgraded to 0.4.0 or later.
         None => rollout.current.as_ref().map_or(rollout.state == State::Done, |current| {
             rollout.entered.iter().any(|(group, _)| group != current && group.wave >= wave)
         }),

@@ -8,7 +8,7 @@
 //! | the hub updates `proxy` | this module, from [`GoalChanges`](crate::state::GoalChanges) | still withdrawn |
 //! | the hub updates `web` | the same | a fix |
 //! | someone moves the Deployment to another bundle | `planner::withdrawn`, from the objects | still withdrawn |
-//! | someone moves the failed clusters to another stage | this module, from level 12 | still withdrawn |
+//! | someone moves the failed clusters to another stage | this module | still withdrawn |
 //! | someone changes any object of the bundle | | a fix |
 //! | a fix for another bundle whose part of the commit failed with it | `decisions::restart` | a fix |
 
@@ -50,7 +50,7 @@ pub struct Withdrawal {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     awaits_rendering: bool,
     /// A dependency whose part of the commit failed with it. Either part may be at fault, so its fix counts for both.
-    /// Only level 11 sets it; `joint_failures` has the later record.
+    /// Only 0.4.0 has set it; `joint_failures` has the later record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     failed_with: Option<String>,
 }
