@@ -29,14 +29,8 @@ pub const LEADERLESS: &str = "drover-leaderless";
 /// Response metadata key, sent once a hub has rotated its CA: SHA-256 of the current CA certificate, in hexadecimal.
 pub const CURRENT_CA: &str = "drover-ca";
 
-/// Response metadata key of a sync stream: the replica accepts `SpokeMessage.profile`.
-pub const WANTS_PROFILE: &str = "drover-wants-profile";
-
-/// Like [`WANTS_PROFILE`], for `SpokeMessage.strays`.
-pub const WANTS_STRAYS: &str = "drover-wants-strays";
-
-/// Like [`WANTS_PROFILE`], for `SpokeMessage.cluster_error`.
-pub const WANTS_CLUSTER_ERROR: &str = "drover-wants-cluster-error";
+/// Response metadata keys of a sync stream. Without them, a spoke of 0.5.0 or earlier sends no profile, strays or cluster error.
+pub const WANTED_MESSAGES: [&str; 3] = ["drover-wants-profile", "drover-wants-strays", "drover-wants-cluster-error"];
 
 /// Request and response metadata key of a sync stream: the sender's wall clock, in seconds since the Unix epoch.
 pub const CLOCK: &str = "drover-clock";

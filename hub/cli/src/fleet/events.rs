@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 use proto_model::limits;
 use proto_model::time::{parse_time_at, utc};
@@ -152,7 +152,6 @@ pub async fn events(mut client: Client, arguments: EventsArguments) -> Result<Ex
     let (history_start, cluster_history_start) = loop {
         request.page_size = i32::try_from(remaining.min(limits::PAGE_ITEMS_MAX))?;
         let page = client.status_call(async |mut client| client.list_events(request.clone()).await).await?;
-        ensure!(page.actor == request.actor, "this hub is too old for --actor; upgrade it, or use --search");
         if matches!(arguments.format, EventsFormat::Csv) {
             output::write_data(if request.page_token.is_empty() { event_csv::HEADER } else { "" })?;
             page.events.iter().try_for_each(|event| output::write_data(&event_csv::rows(event)))?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use hub_views::status::index::FieldCondition;
 use proto_wire::millis;
 use proto_wire::status::get_summary_request::GroupBy;
@@ -16,9 +16,6 @@ use crate::output::fields::{Field, FieldGroups, Fields};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::time::relative;
 use crate::output::{self, Format, Output};
-
-/// An older hub ignores the filter and the grouping.
-const OLD_HUB: &str = "the hub does not support live fields; upgrade it";
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -81,7 +78,6 @@ async fn list(client: &mut Client, filter: &Filter, output: Output) -> Result<()
     };
     let pages = client.status_pages(async |mut hub, token| hub.list_bundle_deployments(request(token)).await).await?;
     let mut found: Vec<BundleDeployment> = pages.into_iter().flat_map(|page| page.deployments).collect();
-    ensure!(found.iter().all(|deployment| !deployment.fields.is_empty()), OLD_HUB);
     if found.is_empty() && matches!(output.format, Format::Table | Format::Wide) {
         output::write_stderr(match filter.fields[..] {
             [] => "no selected deployment has live fields; declare them in a bundle's `report`",
@@ -127,11 +123,6 @@ async fn groups(client: &mut Client, filter: &Filter, field: &str, output: Outpu
     };
     let pages = client.status_pages(async |mut hub, token| hub.get_summary(request(token)).await).await?;
     let document = FieldGroups { groups: pages.into_iter().flat_map(|page| page.groups).map(Into::into).collect() };
-    if document.groups.is_empty() {
-        let request = ListBundleDeploymentsRequest { filter: Some(filter.clone()), page_size: 1, ..Default::default() };
-        let found = client.status_call(async |mut hub| hub.list_bundle_deployments(request.clone()).await).await?;
-        ensure!(found.deployments.iter().all(|deployment| !deployment.fields.is_empty()), OLD_HUB);
-    }
     output.show(&document, |display| {
         let mut table = Table::new(&[&field.to_uppercase(), "CLUSTERS", "UNHEALTHY", "DEPLOYMENTS", "STALE"]);
         for group in &document.groups {

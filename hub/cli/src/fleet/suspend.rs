@@ -80,7 +80,6 @@ async fn run(mut client: Client, target: Target, secs: Option<u64>, reason: &str
     let command = if let Some(selector) = selector {
         // The selector takes the cluster's place, so the first name is the bundle.
         let target = Some(wire::SuspensionTarget { selector, bundle: qualify(first) });
-        // An older hub lacks this call, and says so. It would take the unknown command for a missing one.
         let request = wire::PreviewSuspensionRequest { target: target.clone(), resume: secs.is_none() };
         let wire::PreviewSuspensionResponse { clusters, digest, warnings } =
             client.preview_suspension(&request).await?;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::ArgGroup;
 use hub_core::limits;
 use proto_model::time::utc;
@@ -111,15 +111,10 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let mut rotation = get(&mut client).await?;
     if !arguments.status {
         let intermediate = arguments.ca.read()?;
-        ensure!(
-            intermediate.is_none() || rotation.expires.is_some(),
-            "this hub is too old to use an intermediate CA; upgrade all its replicas first"
-        );
         let step = match (arguments.finish, arguments.extend) {
             (true, _) => Step::Finish,
             (false, Some(_)) => Step::Extend,
             (false, None) if intermediate.is_some() => Step::StartIntermediate,
-            // An older hub does not know this step, and has no intermediate.
             (false, None) if arguments.self_signed && rotation.issuer.is_some() => Step::StartSelfSigned,
             (false, None) => Step::Start,
         };
@@ -151,7 +146,7 @@ async fn get(client: &mut Client) -> Result<CaRotation, Error> {
     Ok(response.rotation.unwrap_or_default().into())
 }
 
-/// The lines for `drover hub status`. Empty unless the CA or a rotation needs attention, and if the hub is too old or the caller
+/// The lines for `drover hub status`. Empty unless the CA or a rotation needs attention, and if the caller
 /// may not read the whole fleet.
 pub(super) async fn summary(client: &mut Client) -> String {
     let needs_attention = |ca: &CaRotation| {

@@ -6,7 +6,6 @@ use anyhow::Result;
 use proto_wire::status::GetRolloutChangesRequest;
 
 use crate::client::Client;
-use crate::error::Error;
 use crate::fleet::{qualify_bundle, short};
 use crate::output::field_diff::field_lines;
 use crate::output::plan::Field;
@@ -36,10 +35,6 @@ pub async fn run(client: Client, Arguments { bundle, queued, commit, output }: A
 pub(super) async fn read(client: &mut Client, request: GetRolloutChangesRequest) -> Result<Preview> {
     let request = GetRolloutChangesRequest { all_clusters: true, ..request };
     let response = client.status_call(async |mut hub| hub.get_rollout_changes(request.clone()).await).await?;
-    if response.commit_range.is_none() {
-        let message = "the hub replica is too old to list commits and restarts; upgrade it, or use `drover plan`";
-        return Err(Error::Refused(message.into()).into());
-    }
     Ok(Preview::new(request.bundle, response))
 }
 

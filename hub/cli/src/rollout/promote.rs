@@ -37,14 +37,8 @@ pub async fn hotfix(mut client: Client, arguments: HotfixArguments) -> Result<Ex
 
 /// `None` unless the bundle has `promotedFrom`.
 pub(super) async fn later_stage(client: &mut Client, bundle: &str) -> Result<Option<Stage>, Error> {
-    match client.stages_where(ListStagesRequest { bundles: vec![bundle.to_owned()], ..<_>::default() }).await {
-        Ok(found) => {
-            Ok(found.stages.into_iter().find(|stage| stage.bundle == bundle && !stage.promoted_from.is_empty()))
-        }
-        // Promotion starts only when every replica supports it.
-        Err(Error::Unsupported) => Ok(None),
-        Err(error) => Err(error),
-    }
+    let found = client.stages_where(ListStagesRequest { bundles: vec![bundle.to_owned()], ..<_>::default() }).await?;
+    Ok(found.stages.into_iter().find(|stage| stage.bundle == bundle && !stage.promoted_from.is_empty()))
 }
 
 pub(super) async fn show_result(

@@ -418,7 +418,7 @@ fn bar(wave: &Wave, display: DisplayOptions) -> String {
     repeat("█", healthy) + &repeat("▒", busy) + &repeat("░", width - healthy - busy)
 }
 
-/// The hub's command names the commit. An older hub gives none.
+/// The hub's command names the commit.
 fn approval_command(rollout: &Rollout) -> String {
     let headline = rollout.assessment.headline.as_ref().filter(|_| rollout.shown_state() == "awaiting_approval");
     let suggested = headline.and_then(|headline| headline.command.clone());

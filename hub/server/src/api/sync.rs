@@ -52,9 +52,9 @@ impl SyncService {
         let inbound = Streaming::new_request(decoder, request.into_inner(), None, Some(limits::SYNC_MESSAGE_BYTES_MAX));
         let mut response = hyper::Response::new(Body::new(self.0.accept(peer, origin, skew_secs, inbound)));
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
-        response.headers_mut().insert(proto_wire::WANTS_PROFILE, HeaderValue::from_static("1"));
-        response.headers_mut().insert(proto_wire::WANTS_STRAYS, HeaderValue::from_static("1"));
-        response.headers_mut().insert(proto_wire::WANTS_CLUSTER_ERROR, HeaderValue::from_static("1"));
+        for key in proto_wire::WANTED_MESSAGES {
+            response.headers_mut().insert(key, HeaderValue::from_static("1"));
+        }
         response.headers_mut().insert(proto_wire::CLOCK, HeaderValue::from(now_secs));
         Ok(response)
     }

@@ -84,7 +84,8 @@ impl HubConnection {
     pub(crate) fn handle(&mut self, event: HubEvent) -> Option<Event> {
         match event {
             HubEvent::Connected(outbox, _) if let Some(cause) = &self.ledger_failure => {
-                outbox.push_failure(cause.clone());
+                // The cause takes the place of the Hello.
+                outbox.push(ToHub::ClusterError(cause.clone()));
                 None
             }
             HubEvent::Connected(outbox, route) => {

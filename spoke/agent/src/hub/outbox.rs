@@ -26,21 +26,15 @@ struct Queue {
     report_order: VecDeque<String>,
     /// Sent last, so that they never delay a rollout.
     fields: VecDeque<FieldReport>,
-    /// By bundle. `None` unless the hub accepts them.
-    strays: Option<BTreeMap<String, proto_model::delta::Strays>>,
-    accepts_cluster_errors: bool,
+    /// By bundle.
+    strays: BTreeMap<String, proto_model::delta::Strays>,
 }
 
 impl Queue {
     /// Returns false if the queue has overflowed.
     fn push(&mut self, message: ToHub) -> bool {
-        if matches!(message, ToHub::ClusterError(_)) && !self.accepts_cluster_errors {
-            return true;
-        }
         if let ToHub::Strays(strays) = message {
-            if let Some(queued) = &mut self.strays {
-                queued.insert(strays.bundle.clone(), strays);
-            }
+            self.strays.insert(strays.bundle.clone(), strays);
             return true;
         }
         if let ToHub::Fields(report) = message {
@@ -67,7 +61,7 @@ impl Queue {
         if let Some(message) = self.messages.pop_front() {
             return Some(message);
         }
-        if let Some((_, strays)) = self.strays.as_mut().and_then(BTreeMap::pop_first) {
+        if let Some((_, strays)) = self.strays.pop_first() {
             return Some(ToHub::Strays(strays));
         }
         let Some(bundle) = self.report_order.pop_front() else { return self.fields.pop_front().map(ToHub::Fields) };
@@ -93,22 +87,6 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// An older hub would end the stream at a message that it does not know.
-    pub(crate) fn allow_strays(&self) {
-        self.state.lock().queue.strays = Some(BTreeMap::new());
-    }
-
-    /// See [`Self::allow_strays`].
-    pub(crate) fn allow_cluster_errors(&self) {
-        self.state.lock().queue.accepts_cluster_errors = true;
-    }
-
-    /// Sends the cause in place of a Hello. An older hub ends the stream, as it would without any message.
-    pub(crate) fn push_failure(&self, cause: String) {
-        self.allow_cluster_errors();
-        self.push(ToHub::ClusterError(cause));
-    }
-
     /// `partial` is added to the Hello, because the agent sees only complete messages.
     pub(crate) fn new(partial: Option<PartialPart>) -> Self {
         Self { partial: partial.map(Box::new), ..Self::default() }
@@ -290,14 +268,5 @@ mod tests {
         assert_eq!(outbox.poll(&context), Poll::Ready(None));
         outbox.close("later");
         assert!(outbox.closed().await.contains("send queue overflow"));
-    }
-
-    #[test]
-    fn older_hub_gets_no_cluster_error() {
-        for accepts_cluster_errors in [false, true] {
-            let mut queue = Queue { accepts_cluster_errors, ..Queue::default() };
-            assert!(queue.push(ToHub::ClusterError("Unauthorized".into())));
-            assert_eq!(queue.pop().is_some(), accepts_cluster_errors);
-        }
     }
 }

@@ -121,8 +121,6 @@ impl SyncStream<'_> {
         };
         let is_behind = |ca| self.identity.enrollment().is_some_and(|own| !roots::is_only(&own.roots, ca));
         let must_move = proto_wire::current_ca(response.metadata()).is_some_and(is_behind);
-        let wants_profile = response.metadata().contains_key(proto_wire::WANTS_PROFILE);
-        self.allow_optional_messages(response.metadata());
         let reported_skew_secs = self.compare_clocks(response.metadata());
         self.profile.mark_changed();
         let (mut messages, mut move_at) = (response.into_inner(), Instant::now());
@@ -152,7 +150,7 @@ impl SyncStream<'_> {
                     move_at = Instant::now() + retry.mul_f64(1.0 + rand::random::<f64>());
                     continue;
                 }
-                Ok(()) = self.profile.changed(), if is_established && wants_profile => {
+                Ok(()) = self.profile.changed(), if is_established => {
                     self.outbox.push(ToHub::Profile(Box::new(self.profile.borrow_and_update().clone())));
                     continue;
                 }
@@ -173,15 +171,6 @@ impl SyncStream<'_> {
                     }
                 }
             }
-        }
-    }
-
-    fn allow_optional_messages(&self, response: &MetadataMap) {
-        if response.contains_key(proto_wire::WANTS_STRAYS) {
-            self.outbox.allow_strays();
-        }
-        if response.contains_key(proto_wire::WANTS_CLUSTER_ERROR) {
-            self.outbox.allow_cluster_errors();
         }
     }
 

@@ -93,7 +93,6 @@ impl Enroller {
             Code::FailedPrecondition | Code::InvalidArgument | Code::PermissionDenied => {
                 State::Refused.with(error.message())
             }
-            Code::Unimplemented => State::Refused.with("the hub does not support management clusters; upgrade it"),
             _ => State::Retrying.with(format!("cannot ask the hub: {}", error.message())),
         })?;
         let response = response.into_inner();

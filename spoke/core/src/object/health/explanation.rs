@@ -39,7 +39,7 @@ impl Explanation {
     /// Continues the detail.
     pub(crate) fn followed_by(&self, more: &str) -> Self {
         match self.parts().filter(|parts| parts.is_complete() && !parts.detail.is_empty()) {
-            // The parts would word a longer registry error differently, and old hubs read the message.
+            // The parts would word a longer registry error differently.
             Some(parts) if parts.image.is_empty() => {
                 Self::of(ProblemParts { detail: format!("{}; {more}", parts.detail), ..parts.clone() })
             }
