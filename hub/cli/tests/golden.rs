@@ -90,7 +90,7 @@ fn cluster(name: &str, mut deployments: Vec<DeploymentDetails>) -> ClusterDetail
         deployments,
         labels: [("tier".to_owned(), "store".to_owned())].into(),
         last_seen_time: timestamp(NOW - 2000),
-        spoke_version: "0.1.0".into(),
+        spoke_version: "0.5.0".into(),
         declared: true,
         incarnation: 1,
         assessment: assessed_cluster(Severity::Settled, Health::Healthy, ""),
@@ -658,4 +658,17 @@ fn sanitizing_keeps_only_complete_colour_spans() {
     let text = "\x1b[31mbad\x1b[0m\n\x1b[8mhidden\x1b[0m\x1b[32mopen\x07\x1b";
     assert_eq!(output::sanitize(text, true), "\x1b[31mbad\x1b[0m\n [8mhidden [0m [32mopen  ");
     assert!(!output::sanitize(text, false).contains('\x1b'));
+}
+
+#[test]
+fn outdated_spokes_are_named() {
+    let outdated = |name| ClusterDetails { spoke_version: "0.4.0".into(), ..cluster(name, Vec::new()) };
+    let clusters = [cluster("a", Vec::new()), outdated("b"), outdated("c")];
+    let warning = "the spoke is older than 0.5.0, so rollouts can misjudge this cluster; upgrade the spoke";
+    assert!(!explain::text(&clusters[0], &[], None, &[], DISPLAY).contains(warning));
+    assert!(explain::text(&clusters[1], &[], None, &[], DISPLAY).contains(warning));
+    let note = hub_cli::fleet::outdated_spokes_note;
+    assert_eq!(note(&clusters[..1]), None);
+    assert_eq!(note(&clusters[..2]), Some(format!("cluster b: {warning}")));
+    assert!(note(&clusters).is_some_and(|note| note.contains("2 spokes are that old")));
 }

@@ -19,7 +19,7 @@ use hub_desired::goal::Pair;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_desired::source::catalog::{Catalog, DefectReason, full_name};
 use hub_desired::waves::{Candidate, assign_groups};
-pub use progress::{STILL_RENDERING, describe_late_checks, describe_rendering};
+pub use progress::{STILL_RENDERING, describe_late_checks, describe_rendering, rendering_progress};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 

@@ -9,6 +9,7 @@
 mod feature;
 mod history;
 mod limits;
+pub mod old_text;
 mod state;
 
 use std::io::{self, Read, Write};
@@ -81,6 +82,7 @@ impl OldFleet {
     pub fn convert(&self) -> Result<Fleet, Error> {
         let mut last = self.0.clone();
         last.raise_to_last_level();
+        last.decode_failures();
         transcode(&last.without_level())
     }
 }

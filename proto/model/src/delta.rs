@@ -17,9 +17,6 @@ use crate::resume::{Interrupted, ReceivedVariants};
 use crate::suspend::Suspensions;
 use crate::{Digest, Identity, RuleVersions};
 
-/// The version of [`Recount`] that this build sends.
-pub const RECOUNT_VERSION: u32 = 1;
-
 /// A spoke's first message on a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
@@ -40,16 +37,12 @@ pub struct Hello {
     /// The spoke's release version, for display.
     pub version: String,
     pub queries: Capabilities,
-    /// The supported [`crate::suspend::VERSION`], or 0 if the spoke ignores the hub's suspensions.
-    pub suspend_version: u32,
     /// Whether the spoke has stored suspensions from the hub. If so, the hub must send its list even when it is empty.
     pub suspended: bool,
     /// Its age public keys; empty from a spoke that cannot decrypt.
     pub age_recipients: crate::encrypted::AgeRecipients,
     /// Whether the spoke runs with `--observe`.
     pub is_observing: bool,
-    /// The supported [`RECOUNT_VERSION`], or 0 if the spoke cannot send recounts.
-    pub recount_version: u32,
     /// The newest [`APPLY_RULES`](crate::variant::APPLY_RULES) that it supports; 0 from a spoke that predates this field.
     pub apply_rules: u32,
     pub backend: Backend,
@@ -155,8 +148,6 @@ pub enum Refusal {
     OtherCluster,
     /// A newer stream from the same spoke replaced this one.
     Displaced,
-    /// The spoke does not support the rule versions that its assignments require.
-    TooOld,
     Removed,
     /// The hub is busy or shutting down; reconnect.
     Retry,
@@ -183,7 +174,6 @@ impl Refusal {
                  the spoke's directory"
             }
             Self::Displaced => "a newer connection from this spoke replaced this one",
-            Self::TooOld => "spoke too old for its assignments; upgrade the spoke",
             Self::Removed => "the cluster was removed from the fleet",
             Self::Retry => "the hub is busy; retrying",
             Self::ForeignFence => {

@@ -35,7 +35,7 @@ pub enum Failure {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cause: Option<Box<Failure>>,
     },
-    /// An old record in a form that [`old_text`](crate::old_text) does not know.
+    /// A record from before 0.5.0, in a form that the conversion does not know.
     Undecoded {
         sentence: String,
     },
@@ -85,6 +85,11 @@ impl fmt::Display for ReportedProblem {
 }
 
 impl Failure {
+    #[must_use]
+    pub fn is_by_metric_gate(&self) -> bool {
+        matches!(self, Self::MetricGate { .. })
+    }
+
     /// The cause, and the rest; `None` if it is only a state, such as `Pending`.
     #[must_use]
     pub fn cause_first(&self) -> Option<(String, String)> {

@@ -99,7 +99,7 @@ impl ProblemParts {
         has_place && has_any([&self.state, &self.image, &self.detail])
     }
 
-    /// From the place down to the cause. Hubs of 0.4 and earlier parse this form.
+    /// From the place down to the cause. `hub/migrate` reads this form.
     #[must_use]
     pub fn sentence(&self) -> String {
         let separator = if self.detail == IMAGE_NOT_FOUND { " " } else { ": " };

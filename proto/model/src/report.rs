@@ -170,7 +170,7 @@ pub struct ObjectProblem {
     pub is_final: bool,
     /// At most `limits::PROBLEM_BYTES_MAX` bytes. Never includes object content.
     pub message: String,
-    /// `None` if no reason applies, or if the spoke or a replica that relayed the report predates it.
+    /// `None` if no reason applies, or if the spoke predates it.
     ///
     /// Hubs and spokes of all versions must compute the same [`Report::digest`], so this and later fields are not serialized.
     #[serde(skip)]

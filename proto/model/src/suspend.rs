@@ -2,9 +2,6 @@
 
 use std::collections::BTreeMap;
 
-/// The suspension protocol version, which a spoke announces in its Hello.
-pub const VERSION: u32 = 1;
-
 /// The scope that covers the whole cluster. All other scopes are bundle names.
 pub const CLUSTER: &str = "*";
 

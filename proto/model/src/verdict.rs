@@ -18,8 +18,6 @@ use crate::{Digest, Identity, status_enum};
 pub const APPLY_RULES: u32 = 6;
 /// The first apply rules whose verdicts allow for a bundle's dependencies, and stay current outside rollouts.
 pub const APPLICATION_RULES: u32 = 7;
-/// The first apply rules under which a repaired object that breaks again is `Failing`, and no longer "already broken".
-pub const REPAIR_RULES: u32 = 8;
 /// The length of a SHA-256 commit id.
 pub const COMMIT_BYTES_MAX: usize = 64;
 /// Notes in one report.

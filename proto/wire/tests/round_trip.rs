@@ -122,7 +122,6 @@ fn refusal() -> impl Strategy<Value = Refusal> {
         Refusal::DuplicateIdentity,
         Refusal::OtherCluster,
         Refusal::Displaced,
-        Refusal::TooOld,
         Refusal::Removed,
         Refusal::Retry,
         Refusal::ForeignFence,
@@ -190,7 +189,6 @@ fn hello() -> impl Strategy<Value = Hello> {
             rules,
             version,
             queries: features.0,
-            suspend_version: features.1,
             receipts: (features.1 > 0).then_some(u64::from(features.1)),
             suspended: features.2,
             is_observing: !features.2,
@@ -198,7 +196,6 @@ fn hello() -> impl Strategy<Value = Hello> {
                 own: features.2.then(|| format!("age1{}", "q".repeat(58))),
                 shared: vec![format!("age1{}", "p".repeat(58)); features.1 as usize % 17],
             },
-            recount_version: features.3,
             apply_rules: features.3 / 2,
             interrupted: Interrupted {
                 has_parts: features.1 % 2 == 0,

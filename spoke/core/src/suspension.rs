@@ -9,7 +9,6 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::protocol_text::{SUSPENDED_AT_HUB, SUSPENDED_LOCALLY};
 use proto_model::{ObjectProblem, ProblemParts, ProblemReason, limits, suspend};
 
 use crate::context::Context;
@@ -246,8 +245,8 @@ pub(crate) fn list(ledger: &Ledger) -> Vec<Suspended> {
 /// The problem reported for a suspended bundle.
 pub(crate) fn problem(origin: Origin, suspension: &Suspension) -> ObjectProblem {
     let (prefix, reason) = match origin {
-        Origin::Cluster => (SUSPENDED_LOCALLY, ProblemReason::SuspendedLocally),
-        Origin::Hub => (SUSPENDED_AT_HUB, ProblemReason::SuspendedAtHub),
+        Origin::Cluster => ("is suspended until ", ProblemReason::SuspendedLocally),
+        Origin::Hub => ("is suspended at the hub until ", ProblemReason::SuspendedAtHub),
     };
     let mut detail = describe(suspension);
     detail.truncate(detail.floor_char_boundary(limits::PROBLEM_BYTES_MAX - prefix.len()));

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use ciborium::Value;
 use hub_core::state::Fleet;
-use hub_migrate::{OldFleet, Replayed};
+use hub_migrate::{OldFleet, Replayed, old_text};
 use proto_model::Digest;
 
 use crate::replay::Log;
@@ -49,6 +49,7 @@ fn check_conversion(old: &[u8], converted: &Fleet) -> Result<()> {
         match name {
             "level" => {}
             "bundles" if !is_last_level => check_decisions(value, part(&new, name).context("no bundles")?)?,
+            "bundles" => ensure!(part(&new, name).is_some_and(|new| is_same(new, value)), "the bundles have changed"),
             _ => ensure!(part(&new, name) == Some(value), "{name} has changed"),
         }
     }
@@ -72,6 +73,23 @@ fn has(new: Option<&Value>, old: Option<&Value>) -> bool {
         (Some(new), Some(fields)) if !fields.is_empty() => {
             fields.into_iter().all(|(name, old)| has(part(new, name), Some(old)))
         }
+        _ => new.zip(old).map_or(new == old, |(new, old)| is_same(new, old)),
+    }
+}
+
+/// Whether `new` equals `old`, except that the sentence of a failure has become fields that say the same.
+fn is_same(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| is_same(new, old))
+        }
+        (Value::Map(new), Value::Map(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| new.0 == old.0 && is_same(&new.1, &old.1))
+        }
+        (Value::Map(_), Value::Text(sentence)) => {
+            new.deserialized().is_ok_and(|failure| old_text::failure_sentence(&failure) == *sentence)
+        }
+        (Value::Null, Value::Text(sentence)) => sentence.is_empty(),
         _ => new == old,
     }
 }

@@ -2,6 +2,8 @@
 
 mod features;
 
+mod old_text;
+
 use anyhow::Result;
 use tests_compat::{
     deployment, for_each_release, interface, kube_ledger, records, replay, serde_names, sweep_releases,

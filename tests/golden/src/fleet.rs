@@ -20,9 +20,8 @@ use hub_desired::source::catalog::Guard;
 use hub_render::worktree::{SOURCE, Worktree};
 use hub_views::status::{self, BundleView, Connection, Defect, StatusSource};
 use proto_model::ansible::Backend;
-use proto_model::old_text;
 use proto_model::variant::Dependency;
-use proto_model::{Digest, Health, ObjectProblem, Report, Sync};
+use proto_model::{Digest, Health, ObjectProblem, ProblemReason, Report, Sync};
 
 use crate::case::{Commit, ScriptedReport};
 use crate::print;
@@ -361,14 +360,23 @@ fn print_bundle(bundle: &BundleView, out: &mut String) -> std::fmt::Result {
     Ok(())
 }
 
+/// With the fields that a spoke sends beside the scripted message.
+fn problem(status: &ScriptedReport) -> ObjectProblem {
+    let (reason, other_bundle) = match status.message.split(' ').collect::<Vec<_>>()[..] {
+        ["waits", "for", "bundle", other, ..] => (Some(ProblemReason::Dependency), Some(other.to_owned())),
+        ["belongs", "to", "bundle", other, ..] => (Some(ProblemReason::OwnedByBundle), Some(other.to_owned())),
+        ["exists,", "not", "ours:", ..] => (Some(ProblemReason::NotOwned), None),
+        _ => (None, None),
+    };
+    let plain = ObjectProblem::new(None, status.sync == Sync::Failed, status.message.clone());
+    ObjectProblem { reason, other_bundle, ..plain }
+}
+
 fn report(bundle: &str, generation: u64, assigned: Option<Pair>, scripted: Option<&ScriptedReport>) -> Report {
     let (sync, health) = match (assigned, scripted) {
         (None, _) => (Sync::Removing, Health::Unknown),
         (Some(_), None) => (Sync::Applied, Health::Healthy),
         (Some(_), Some(status)) => (status.sync, status.health),
-    };
-    let problem = |status: &ScriptedReport| {
-        old_text::problem(ObjectProblem::new(None, status.sync == Sync::Failed, status.message.clone()))
     };
     Report {
         bundle: bundle.into(),

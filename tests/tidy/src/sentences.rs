@@ -1,4 +1,4 @@
-//! Keeps the parsing of sentences in `proto/model`'s `old_text`, so that rewording a message changes no status.
+//! Keeps the parsing of sentences out of the status code, so that rewording a message changes no status.
 
 /// The code that decides and words a status.
 const FOLDERS: [&str; 6] = [
@@ -31,7 +31,7 @@ pub fn violations(path: &str, text: &str) -> Vec<String> {
     let parsing = lines.filter(|(_, line)| SEARCHES.iter().any(|search| searches_for_words(line, search)));
     parsing
         .map(|(number, _)| {
-            format!("{path}:{number}: parses a sentence; add a field, and decode old text in `old_text`")
+            format!("{path}:{number}: parses a sentence; add a field, and convert stored text in `hub/migrate`")
         })
         .collect()
 }
@@ -57,12 +57,12 @@ mod tests {
         for (line, count) in [
             (r#"status.strip_prefix("Healthy, but ")"#, 1),
             (r#"action.starts_with(&format!("rolled {bundle} back"))"#, 1),
-            ("error.message().contains(DIFF_PENDING)", 1),
+            ("error.message().contains(SPOKE_TOO_OLD)", 1),
             (r#"image.starts_with("sha256:")"#, 0),
             ("failed.contains(cluster)", 0),
         ] {
             assert_eq!(violations("hub/views/src/status/hold.rs", line).len(), count, "{line}");
-            assert!(violations("proto/model/src/old_text.rs", line).is_empty());
+            assert!(violations("hub/migrate/src/old_text.rs", line).is_empty());
         }
     }
 }

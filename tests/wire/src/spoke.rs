@@ -9,7 +9,7 @@ use proto_model::assign::{self, Entry, RULES};
 use proto_model::delta::{Delta, HeldEntry, Hello, Refusal, ToHub, ToSpoke, reports_digest};
 use proto_model::live_fields::{FieldDefinitions, FieldReport, Reading};
 use proto_model::query::{Capabilities, QueryKind};
-use proto_model::{Digest, Fence, Health, Report, Sync, Variant, limits, suspend};
+use proto_model::{Digest, Fence, Health, Report, Sync, Variant, limits};
 use proto_wire::sync::HubMessage;
 use proto_wire::to_spoke::{FromHub, Reader};
 use proto_wire::{compress, to_hub};
@@ -80,11 +80,9 @@ impl Spoke {
             queries: Capabilities { kinds: [QueryKind::Diff].into() },
             interrupted: Default::default(),
             backend: proto_model::ansible::Backend::Kubernetes,
-            suspend_version: suspend::VERSION,
             receipts: None,
             age_recipients: Default::default(),
             is_observing: false,
-            recount_version: 0,
             apply_rules: 0,
             suspended: false,
         };

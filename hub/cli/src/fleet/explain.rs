@@ -146,6 +146,9 @@ fn heading(cluster: &ClusterDetails, display: DisplayOptions) -> String {
     if let Some(skew) = proto_model::time::describe_clock_skew(cluster.clock_skew_secs) {
         push_line(&mut text, &format!("  the spoke's {skew}; synchronize the clocks"));
     }
+    if let Some(warning) = proto_model::spoke_version::describe_outdated(&cluster.spoke_version) {
+        push_line(&mut text, &format!("  {warning}"));
+    }
     if let Some(hold) = &cluster.hold {
         push_line(&mut text, &format!("  {}", hold.message));
     }

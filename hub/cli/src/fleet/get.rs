@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Subcommand;
 use hub_desired::source::selector::Selector;
 use proto_model::profile;
@@ -187,6 +187,9 @@ async fn clusters(mut client: Client, arguments: ClusterArguments) -> Result<Exi
         }
     }
     output.show(&document, |display| clusters_table(&found, display))?;
+    if let Some(note) = super::outdated_spokes_note(&found) {
+        output::write_stderr(&note);
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -194,12 +197,6 @@ async fn bundles(mut client: Client, arguments: BundleArguments) -> Result<ExitC
     let selector = arguments.selector.clone().unwrap_or_default();
     let request = ListBundleDetailsRequest { bundles: arguments.bundles(), selector, ..Default::default() };
     let list = client.bundles_where(request).await?;
-    // Such a hub ignores the selector.
-    let is_old_hub = !list.bundles.is_empty() && list.bundles.iter().all(|bundle| bundle.assessment.is_none());
-    ensure!(
-        arguments.selector.is_none() || !is_old_hub,
-        "this hub is too old for `get bundles -l`; upgrade it, or use `drover status -l SELECTOR --group-by bundle`"
-    );
     let document =
         document::Bundles { applied_index: list.applied_index, bundles: list.bundles.iter().map(Into::into).collect() };
     arguments.output.show(&document, |_| bundles_table(&list.bundles))?;

@@ -20,6 +20,7 @@ pub mod summary;
 pub mod suspend;
 pub mod versions;
 
+use proto_model::spoke_version::describe_outdated;
 use proto_wire::status::{ClusterDetails, DeploymentDetails, Health, SyncState};
 
 pub use crate::names::qualify_bundle;
@@ -50,6 +51,18 @@ pub fn short_or_none(id: &str) -> &str {
 /// The commit that tables show: the last one that changed the content, or else the newest that has it.
 pub(crate) fn shown_commit<'a>(change_commit: &'a str, commit: &'a str) -> &'a str {
     if change_commit.is_empty() { commit } else { change_commit }
+}
+
+/// Names the first cluster whose spoke must be upgraded, and counts them all.
+#[must_use]
+pub fn outdated_spokes_note(clusters: &[ClusterDetails]) -> Option<String> {
+    let mut outdated =
+        clusters.iter().filter_map(|cluster| Some((&cluster.name, describe_outdated(&cluster.spoke_version)?)));
+    let (name, warning) = outdated.next()?;
+    Some(match 1 + outdated.count() {
+        1 => format!("cluster {name}: {warning}"),
+        count => format!("cluster {name}: {warning}. {count} spokes are that old, see `drover get clusters -o wide`"),
+    })
 }
 
 /// `--unhealthy` selects the others.

@@ -132,14 +132,14 @@ pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCod
         false => failures::behind(&mut client, deployments).await.unwrap_or_default(),
     };
     let errors = summary::errors_with_hints(&mut client, &filter).await.unwrap_or_default();
-    let skew_note = clock_skew_note(&status.clusters);
+    let spoke_notes = [clock_skew_note(&status.clusters), super::outdated_spokes_note(&status.clusters)];
     let settled = if may_summarize && !failures.is_empty() { remove_settled(&mut status) } else { 0 };
     output.show(&(), |display| tables(&status, &failures, display))?;
     // Scripts read every line of stdout below the heading as a row.
     if settled > 0 {
         output::write_stderr(&format!("Add --all to list {} too.", output::count(settled, "settled deployment")));
     }
-    skew_note.iter().for_each(|note| output::write_stderr(note));
+    spoke_notes.iter().flatten().for_each(|note| output::write_stderr(note));
     summary::write_notes(&failures::text(&failures, &errors));
     Ok(ExitCode::SUCCESS)
 }

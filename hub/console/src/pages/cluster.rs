@@ -65,6 +65,7 @@ fn header(cluster: &ClusterDetails, member: &map::Member, is_operator: bool) -> 
         @if cluster.backend() == Backend::Ansible { span { "Ansible hosts" } }
         (view::facts::links(&cluster.facts))
         @if !cluster.spoke_version.is_empty() { span { "Spoke " bdi { (cluster.spoke_version) } } }
+        @if let Some(warning) = proto_model::spoke_version::describe_outdated(&cluster.spoke_version) { span { "Warning: " (warning) } }
         @if let Some(skew) = proto_model::time::describe_clock_skew(cluster.clock_skew_secs) { span { "Its " (skew) } }
     };
     let mut suspensions = cluster.deployments.iter().flat_map(|one| &one.suspensions);

@@ -38,7 +38,7 @@ use crate::state::command::{
     BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Publish,
 };
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, GateResult, SessionId, StoredFailure};
+use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, GateResult, SessionId};
 
 #[derive(Debug, Default)]
 pub struct ProposalQueue {
@@ -645,7 +645,7 @@ fn failure_causes(
     failures: &FailureReports,
     inputs: &PlannerInputs,
     moves: &BundleMoves,
-) -> Vec<(u32, StoredFailure)> {
+) -> Vec<(u32, Arc<Failure>)> {
     let Some(bundle) = fleet.bundles().get(&moves.bundle) else { return Vec::new() };
     let failed =
         moves.steps.iter().filter_map(|step| if let Step::Fail(failed) = step { Some(&failed.0) } else { None });

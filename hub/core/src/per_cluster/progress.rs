@@ -2,8 +2,14 @@
 
 use proto_model::plural::counted;
 
-/// The message of a `DefectReason::Rendering`. Do not reword it: below level 9, it is stored without the reason.
+/// The message of a `DefectReason::Rendering`. Do not reword it: 0.1.0 has stored it without the reason.
 pub const STILL_RENDERING: &str = "is still being rendered";
+
+/// The end of such a defect's message, from its colon on. It is only shown.
+#[must_use]
+pub fn rendering_progress(defect: &str) -> &str {
+    defect.split_once(STILL_RENDERING).map_or("", |(_, progress)| progress)
+}
 
 /// The progress of a chart that is rendered for each cluster.
 #[must_use]

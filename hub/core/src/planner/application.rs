@@ -25,7 +25,6 @@ mod suspects;
 use std::collections::BTreeMap;
 
 use hub_desired::goal::Bits;
-use proto_model::verdict::APPLICATION_RULES;
 use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
 use suspects::{Blame, Suspects};
@@ -145,11 +144,6 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// A spoke of apply rules 7 reports no failure while a dependency is down, or while the bundle recovers from that.
-    fn knows_dependencies(&self, cluster: ClusterId) -> bool {
-        self.fleet.by_number(cluster).is_some_and(|(_, known)| known.supported_rules() >= APPLICATION_RULES)
-    }
-
     /// Finds the causes in other bundles where the release itself does not work.
     fn excuse(&mut self) {
         let Self { fleet, links, name, bundle, rollout, .. } = *self;
@@ -161,10 +155,8 @@ impl<'a> Judge<'a> {
             return;
         }
         let failing = bundle.reports.failing_alone() & &troubled;
-        let inexcusable: RoaringBitmap = (&failing & &bundle.reports.crashing().0)
-            .into_iter()
-            .filter(|cluster| self.knows_dependencies(*cluster))
-            .collect();
+        // A spoke reports no failure while a dependency is down, or while the bundle recovers from that.
+        let inexcusable = &failing & &bundle.reports.crashing().0;
         let was_unready = rollout.application.baseline(name).unready.0;
         for (other_name, other) in fleet.delivery().dependencies(bundle) {
             // The bundle worked in spite of that trouble.
@@ -305,7 +297,7 @@ impl<'a> Judge<'a> {
             let is_broken = broken.contains(cluster);
             let effect = match suspects.blame(self.name, cluster) {
                 Blame::Alone if is_dependent => {
-                    let is_certain = is_broken && !without_outage.contains(cluster) && self.knows_dependencies(cluster);
+                    let is_certain = is_broken && !without_outage.contains(cluster);
                     let breaks = is_certain && self.bundle.reports.is_passing_alone(cluster);
                     self.add(if breaks { Effect::Breaks } else { Effect::Disturbs }, name, [cluster].into());
                     continue;

@@ -134,7 +134,7 @@ impl Subject<'_> {
     pub(super) fn decide(&self, facts: &dyn Facts, queued: &mut QueuedTransfers, offline: &RoaringBitmap) -> Decision {
         let mut holds = self.own_holds();
         let off_goal = &self.members.off_goal;
-        holds.add(Reason::Interrupted, self.fleet.interrupted(self.bundle, offline) - off_goal);
+        holds.add(Reason::Interrupted, self.bundle.interrupted(offline) - off_goal);
         if off_goal.is_empty() {
             return Decision {
                 holds,

@@ -561,7 +561,7 @@ pub struct BundleMoves {
     /// Why each cluster fails in these steps, if known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "words")]
-    pub causes: Vec<(u32, super::StoredFailure)>,
+    pub causes: Vec<(u32, Arc<proto_model::failure::Failure>)>,
     /// Clusters of the first wave that get the queued goal while the rollout waits for windows.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub head_starts: Bits,

@@ -227,12 +227,10 @@ mod tests {
             queries: Default::default(),
             interrupted: Default::default(),
             backend: Backend::Kubernetes,
-            suspend_version: 0,
             receipts: None,
             suspended: false,
             age_recipients: Default::default(),
             is_observing: false,
-            recount_version: 0,
             apply_rules: 0,
         }
     }

@@ -165,7 +165,6 @@ pub struct Session {
     in_flight: Option<InFlightDelta>,
     refused: Option<u64>,
     relisted_generation: Option<u64>,
-    supports_suspensions: bool,
     /// The suspensions that the spoke has; `None` if unknown.
     sent_suspensions: Option<Suspensions>,
     /// Suspensions to send before anything but the Welcome.
@@ -187,10 +186,6 @@ impl Session {
     /// Answers a Hello whose certificate and MAC the server has verified. `target` is `None` if the spoke must
     /// resynchronize first. `level` is the digest of the reports that this replica has cached.
     pub fn open(hello: &Hello, target: Option<Target>, level: Option<Digest>) -> Result<Self, Refusal> {
-        // Every released spoke can resynchronize. The planner checks other features per bundle.
-        if target.is_none() && hello.recount_version == 0 {
-            return Err(Refusal::TooOld);
-        }
         let fresh = hello.fence.hub_id.is_empty();
         let rank = |fence: &Fence| (fence.epoch, fence.incarnation, fence.generation);
         let is_foreign =
@@ -199,8 +194,7 @@ impl Session {
             return Err(Refusal::ForeignFence);
         }
         // A spoke that has lost content withholds its fence. Only it knows the entry that it kept in place of a parked one.
-        let lists_entries =
-            fresh && hello.recount_version > 0 && target.as_ref().is_some_and(|target| !target.parked.is_empty());
+        let lists_entries = fresh && target.as_ref().is_some_and(|target| !target.parked.is_empty());
         let held = target.as_ref().filter(|_| !lists_entries).and_then(|target| {
             if hello.root == assign::root(&BTreeMap::new()) {
                 return Some(Holding::default());
@@ -226,7 +220,6 @@ impl Session {
             in_flight: None,
             refused: None,
             relisted_generation: None,
-            supports_suspensions: hello.suspend_version > 0,
             sent_suspensions: (!hello.suspended).then(Suspensions::new),
             unsent_suspensions: None,
             must_repeat_welcome: false,
@@ -276,9 +269,9 @@ impl Session {
         }
     }
 
-    /// Queues the cluster's suspensions if they changed and the spoke supports them.
+    /// Queues the cluster's suspensions if they changed.
     pub fn suspend(&mut self, all: &Suspensions) {
-        if self.supports_suspensions && self.sent_suspensions.as_ref() != Some(all) {
+        if self.sent_suspensions.as_ref() != Some(all) {
             self.sent_suspensions = Some(all.clone());
             self.unsent_suspensions = Some(all.clone());
         }

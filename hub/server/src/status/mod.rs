@@ -22,7 +22,7 @@ use hub_views::status::Connection;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use proto_model::delta::{Hello, reports_digest};
 use proto_model::report::ProblemReason;
-use proto_model::{Digest, Report, suspend};
+use proto_model::{Digest, Report};
 use tokio::sync::watch;
 
 use crate::runtime::unix_millis;
@@ -194,7 +194,6 @@ impl StatusStore {
                 connected: true,
                 seen_unix_millis: unix_millis(),
                 version: hello.version.clone(),
-                ignores_suspensions: hello.suspend_version < suspend::VERSION,
                 ..Connection::default()
             };
             self.change_log.cluster(cluster);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_core::per_cluster::STILL_RENDERING;
 use hub_core::publish::EarlierHead;
 use hub_desired::source::catalog::{Defect, DefectReason};
 use hub_views::status::HeadDefects;
@@ -51,9 +52,7 @@ impl Defects {
     /// In a list that 0.1.0 has stored, only its text shows that a bundle is still being rendered.
     pub(crate) fn decode(body: &[u8]) -> Option<Self> {
         let mut found: Self = serde_json::from_slice(body).ok()?;
-        for defect in
-            found.defects.iter_mut().filter(|defect| proto_model::old_text::is_still_rendering(&defect.message))
-        {
+        for defect in found.defects.iter_mut().filter(|defect| defect.message.starts_with(STILL_RENDERING)) {
             defect.reason.get_or_insert(DefectReason::Rendering);
         }
         Some(found)

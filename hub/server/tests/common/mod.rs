@@ -288,11 +288,9 @@ impl Spoke {
             queries: self.queries.clone(),
             interrupted: Default::default(),
             backend: proto_model::ansible::Backend::Kubernetes,
-            suspend_version: 0,
             receipts: None,
             age_recipients: Default::default(),
             is_observing: false,
-            recount_version: 0,
             apply_rules: 0,
             suspended: false,
         }

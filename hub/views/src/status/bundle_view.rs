@@ -75,7 +75,7 @@ impl std::ops::Deref for BundleView {
 
 impl ClusterBundle<'_> {
     pub(super) fn without_hold(&self, fleet: &Fleet, replica: &dyn StatusSource) -> Option<BundleView> {
-        let Self { cluster, record: known, name, bundle, connection, .. } = *self;
+        let Self { cluster, record: known, name, bundle, .. } = *self;
         let number = known.number;
         let assigned = fleet.assigned(bundle, number);
         // The goal from Git, even if it is still queued or awaits promotion.
@@ -93,8 +93,7 @@ impl ClusterBundle<'_> {
             None => removing,
         });
         let reported_suspended = bundle.reports.observed_status(number).2 & deployment::SUSPENDED != 0;
-        let suspensions =
-            suspension::of_bundle(fleet, (cluster, name), connection, reported_suspended, report.as_deref());
+        let suspensions = suspension::of_bundle(fleet, (cluster, name), reported_suspended, report.as_deref());
         let is_up_to_date = assigned == goal && !removing;
         Some(BundleView {
             bundle: name.to_owned(),

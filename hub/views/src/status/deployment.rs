@@ -138,7 +138,7 @@ impl Deployment {
             commit: fleet.delivery().assigned_commit(bundle, record.number).map(Arc::from),
             is_up_to_date,
             drifted: status.2 & DRIFTED != 0,
-            suspended: status.2 & SUSPENDED != 0 || suspensions.iter().any(|view| view.at_hub && !view.is_ignored),
+            suspended: status.2 & SUSPENDED != 0 || suspensions.iter().any(|view| view.at_hub),
             hold: None,
             problem: problem.map(Arc::new),
             objects: report.map_or(0, |report| u16::try_from(report.objects).unwrap_or(u16::MAX)),
@@ -152,11 +152,6 @@ impl Deployment {
     #[must_use]
     pub fn fields(&self) -> &[LiveField] {
         self.fields.as_deref().map(Vec::as_slice).unwrap_or_default()
-    }
-
-    /// Includes a suspension that an old spoke ignores, because the hub still holds back its updates.
-    pub(super) fn is_suspended(&self) -> bool {
-        self.suspended || self.hold.as_ref().is_some_and(|hold| hold.kind == HoldKind::Suspended)
     }
 
     #[must_use]

@@ -64,7 +64,7 @@ pub(super) fn cluster_hold(
     connection: Option<&Connection>,
     state: ConnectionState,
 ) -> Option<Hold> {
-    of_cluster(cluster, connection, state).or_else(|| super::suspension::of_cluster(fleet, name, connection))
+    of_cluster(cluster, connection, state).or_else(|| super::suspension::of_cluster(fleet, name))
 }
 
 fn of_cluster(cluster: &Cluster, connection: Option<&Connection>, state: ConnectionState) -> Option<Hold> {
@@ -442,7 +442,7 @@ fn of_claim(fleet: &Fleet, decision: &Decision, target: &ClusterBundle<'_>) -> O
             ", or push a fix",
         )
     } else {
-        // A transfer from before level 11 has no record, so nothing follows by itself.
+        // A transfer from before 0.4.0 has no record, so nothing follows by itself.
         Message::new("roll that bundle back too, or push a fix")
     };
     let message =

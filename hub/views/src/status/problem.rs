@@ -87,7 +87,7 @@ pub(super) fn of_clusters<'a>(
 
 #[cfg(test)]
 mod tests {
-    use proto_model::old_text;
+    use hub_migrate::old_text;
 
     use super::*;
 

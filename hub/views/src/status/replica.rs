@@ -78,8 +78,6 @@ pub struct Connection {
     pub sent_delta_bytes: u64,
     /// The spoke's reason for rejecting the last delta, if it did.
     pub nack: Option<Nack>,
-    /// Whether the spoke is too old to honour suspensions set at the hub.
-    pub ignores_suspensions: bool,
     /// Why the spoke cannot renew its Lease or read its ledger, and so has no session; empty if it has reported nothing.
     pub cluster_error: String,
     /// How far the spoke's clock was ahead when it connected; 0 if that is unknown or within the tolerance.
@@ -96,7 +94,7 @@ pub struct Nack {
 impl From<String> for Nack {
     /// A spoke that is too old can say so only in the text.
     fn from(message: String) -> Self {
-        Self { is_spoke_too_old: proto_model::old_text::is_spoke_too_old(&message), message }
+        Self { is_spoke_too_old: proto_model::protocol_text::is_spoke_too_old(&message), message }
     }
 }
 
@@ -104,8 +102,7 @@ impl Connection {
     /// Whether both are equal, apart from the counters and times that advance while a spoke is connected.
     #[must_use]
     pub fn has_same_state(&self, other: &Self) -> bool {
-        (self.connected, &self.version, &self.nack, self.ignores_suspensions)
-            == (other.connected, &other.version, &other.nack, other.ignores_suspensions)
+        (self.connected, &self.version, &self.nack) == (other.connected, &other.version, &other.nack)
             && self.cluster_error == other.cluster_error
             && self.clock_skew_secs == other.clock_skew_secs
             && (self.connected || self.seen_unix_millis == other.seen_unix_millis)

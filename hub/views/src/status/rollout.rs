@@ -340,7 +340,7 @@ impl ViewBuilder<'_> {
         }
         if self.bundle.is_passing(cluster) {
             let stored = self.rollout.failure_causes.get(&cluster);
-            let by_gate = stored.filter(|stored| stored.is_by_metric_gate()).and_then(|stored| stored.cause());
+            let by_gate = stored.filter(|stored| stored.is_by_metric_gate());
             return by_gate.map_or_else(|| "healthy again".into(), |cause| cause.to_string());
         }
         let status = self

@@ -2,11 +2,10 @@
 
 use hub_core::planner::{Connectivity, PlannerInputs, WaveProgress};
 use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Column, Fleet, PairId, StoredFailure};
+use hub_core::state::{Bundle, Column, Fleet, PairId};
 use hub_desired::waves::{GroupMembers, wave_label};
-use proto_model::ansible::Backend;
 use proto_model::failure::Failure;
-use proto_model::{Health, Sync, time, verdict};
+use proto_model::{Health, Sync, time};
 use roaring::RoaringBitmap;
 
 use super::hold_kind::{Hold, HoldKind};
@@ -28,8 +27,6 @@ pub(super) struct Availability {
     unsynced: RoaringBitmap,
     /// No longer declared in Git. They keep their releases until an operator removes them.
     undeclared: RoaringBitmap,
-    /// Their spoke is too old for verdicts.
-    pub(super) unjudged: RoaringBitmap,
 }
 
 impl Availability {
@@ -46,23 +43,17 @@ impl Availability {
 
     pub(super) fn new(fleet: &Fleet, mut disconnected: RoaringBitmap) -> Self {
         let (mut unsynced, mut undeclared) = (RoaringBitmap::new(), RoaringBitmap::new());
-        let mut unjudged = RoaringBitmap::new();
         for cluster in fleet.clusters().values() {
             if cluster.key.is_none() || cluster.observing {
                 disconnected.insert(cluster.number);
             } else if !fleet.is_resynced(cluster) {
                 unsynced.insert(cluster.number);
             }
-            if cluster.supported_rules() < verdict::APPLY_RULES
-                && cluster.reported_backend() == Some(Backend::Kubernetes)
-            {
-                unjudged.insert(cluster.number);
-            }
             if cluster.is_undeclared() {
                 undeclared.insert(cluster.number);
             }
         }
-        Self { disconnected, unsynced, undeclared, unjudged }
+        Self { disconnected, unsynced, undeclared }
     }
 }
 
@@ -153,7 +144,7 @@ pub(super) fn excused_after_rollout(bundle: &Bundle) -> RoaringBitmap {
 
 /// A metric gate fails clusters that are healthy, so they have nothing to recover from.
 fn has_failed_by_gate(rollout: &Rollout) -> bool {
-    rollout.failure_causes.values().any(StoredFailure::is_by_metric_gate)
+    rollout.failure_causes.values().any(|cause| cause.is_by_metric_gate())
 }
 
 /// The failed clusters in which the release works again.

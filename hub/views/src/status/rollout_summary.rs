@@ -1,6 +1,6 @@
 //! The state of each bundle's current rollout and its cause, without computing waves.
 
-use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering};
+use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering, rendering_progress};
 use hub_core::planner::{PlannerInputs, WaveProgress};
 use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Candidate, Fleet};
@@ -165,8 +165,7 @@ impl Summarizer<'_> {
             None => release.map(|release| release.at_unix_millis),
         };
         let offline = &self.inputs.connectivity.offline;
-        let awaited =
-            awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.fleet, self.bundle, offline);
+        let awaited = awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.bundle, offline);
         let awaited = awaited.iter().filter_map(|number| self.fleet.names().get(&number).cloned());
         let absent = super::verdicts::absent_names(self.fleet, self.bundle, AWAITED_CLUSTERS_MAX);
         let failing = FailingClusters::of(self.fleet, self.name, self.bundle, &self.inputs.connectivity);
@@ -197,7 +196,7 @@ impl Summarizer<'_> {
 
     fn notes(&self) -> Vec<String> {
         let Self { fleet, replica, name, bundle, .. } = *self;
-        let mut notes = super::verdicts::notes(fleet, replica, name, bundle, &self.availability.unjudged);
+        let mut notes = super::verdicts::notes(fleet, replica, name, bundle);
         notes.extend(super::review::head_notes(fleet, name, bundle));
         notes.extend(super::review::merged_bundle_note(fleet, bundle));
         notes.extend(super::application::rollback_warnings(fleet, name, bundle));
@@ -245,7 +244,7 @@ impl Summarizer<'_> {
         if let Some(defect) = defect {
             return Some(match defect.reason {
                 Some(DefectReason::Rendering) => {
-                    let progress = proto_model::old_text::rendering_progress(&defect.message);
+                    let progress = rendering_progress(&defect.message);
                     (RolloutState::Running, format!("the bundle {STILL_RENDERING}{progress}").into())
                 }
                 _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message).into()),

@@ -7,7 +7,6 @@ use proto_model::{ProblemReason, Report, time};
 
 use super::hold_kind::{Hold, HoldKind, hold_with};
 use super::message::{Message, advice};
-use super::replica::Connection;
 
 /// The scope, times, actor and reason are known only for suspensions set at the hub.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,24 +20,20 @@ pub struct SuspensionView {
     pub reason: String,
     /// The full description for operators.
     pub message: Message,
-    /// Whether the spoke is too old to honour it.
-    pub is_ignored: bool,
 }
 
 /// All suspensions that cover a bundle in a cluster.
 pub(super) fn of_bundle(
     fleet: &Fleet,
     (cluster, bundle): (&str, &str),
-    connection: Option<&Connection>,
     reported_suspended: bool,
     report: Option<&Report>,
 ) -> Vec<SuspensionView> {
     let found = fleet.suspension(cluster, bundle);
     let mut all: Vec<SuspensionView> =
-        found.map(|(scope, one)| at_hub(cluster, scope, one, connection, reported_suspended)).into_iter().collect();
+        found.map(|(scope, one)| at_hub(cluster, scope, one, reported_suspended)).into_iter().collect();
     let mut problems = report.into_iter().flat_map(|report| &report.problems);
     let local = problems.find(|problem| problem.reason == Some(ProblemReason::SuspendedLocally));
-    // An older spoke reports only the flag, without details.
     let message = match local.and_then(|problem| Some(&problem.parts.as_ref()?.detail)) {
         Some(rest) => Message::new(format!("suspended in the cluster until {rest}")).advise(advice(
             "run ",
@@ -57,9 +52,9 @@ pub(super) fn of_bundle(
 }
 
 /// The hold for a suspension of the whole cluster.
-pub(super) fn of_cluster(fleet: &Fleet, cluster: &str, connection: Option<&Connection>) -> Option<Hold> {
+pub(super) fn of_cluster(fleet: &Fleet, cluster: &str) -> Option<Hold> {
     let one = fleet.suspensions().get(cluster)?.get(CLUSTER)?;
-    Some(hold_of(&at_hub(cluster, CLUSTER, one, connection, true)))
+    Some(hold_of(&at_hub(cluster, CLUSTER, one, true)))
 }
 
 pub(super) fn hold_of(one: &SuspensionView) -> Hold {
@@ -71,24 +66,13 @@ pub(super) fn hold_of(one: &SuspensionView) -> Hold {
 }
 
 /// `is_confirmed`: the spoke has reported the suspension, or there is no bundle to report it for.
-fn at_hub(
-    cluster: &str,
-    scope: &str,
-    one: &Suspension,
-    connection: Option<&Connection>,
-    is_confirmed: bool,
-) -> SuspensionView {
+fn at_hub(cluster: &str, scope: &str, one: &Suspension, is_confirmed: bool) -> SuspensionView {
     let whole_cluster = scope == CLUSTER;
     let bundle = if whole_cluster { String::new() } else { format!(" {scope}") };
     let scope_note = if whole_cluster { " (whole cluster)" } else { "" };
     let reason = if one.reason.is_empty() { String::new() } else { format!(": {}", one.reason) };
     let until = time::utc(one.until_unix_millis);
-    let is_ignored = connection.is_some_and(|one| one.connected && one.ignores_suspensions);
-    let ignored = match () {
-        () if is_ignored => " (the spoke is too old to support suspensions and still corrects drift)",
-        () if !is_confirmed => " (not yet confirmed by the spoke, which corrects drift until then)",
-        () => "",
-    };
+    let caveat = if is_confirmed { "" } else { " (not yet confirmed by the spoke, which corrects drift until then)" };
     SuspensionView {
         at_hub: true,
         whole_cluster,
@@ -99,8 +83,7 @@ fn at_hub(
         message: Message::new(format!("suspended until {until} by {}{scope_note}{reason}", one.actor)).advise(advice(
             "run ",
             format!("drover resume {cluster}{bundle}"),
-            format!(" to end it{ignored}"),
+            format!(" to end it{caveat}"),
         )),
-        is_ignored,
     }
 }

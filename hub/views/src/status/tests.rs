@@ -14,10 +14,23 @@ use hub_core::state::command::{
 };
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
-use proto_model::old_text;
-use proto_model::{Digest, GroupKind, Health, Identity, ObjectProblem, Report, Sync};
+use proto_model::{Digest, GroupKind, Health, Identity, ObjectProblem, ProblemParts, ProblemReason, Report, Sync};
 
 use super::*;
+
+/// With the fields that a spoke sends beside this message.
+fn reported_problem(message: &str) -> ObjectProblem {
+    let mut problem = ObjectProblem::new(None, false, message.into());
+    if let Some(detail) = message.strip_prefix("is suspended until ") {
+        problem.reason = Some(ProblemReason::SuspendedLocally);
+        problem.parts = Some(Box::new(ProblemParts { detail: detail.into(), ..ProblemParts::default() }));
+    } else if message.starts_with("exists, not ours") {
+        problem.reason = Some(ProblemReason::NotOwned);
+    } else if message.starts_with("belongs to bundle") {
+        problem.reason = Some(ProblemReason::OwnedByBundle);
+    }
+    problem
+}
 
 struct Fixture {
     fleet: Fleet,
@@ -136,7 +149,7 @@ impl Fixture {
             bundles: vec!["main/web".into()],
             items: vec![Observation { cluster: 0, bundle: 0, generation, status: Some(Observed(sync, health, flags)) }],
         }));
-        let problems = problem.map(|message| old_text::problem(ObjectProblem::new(None, false, message.into())));
+        let problems = problem.map(reported_problem);
         let report = Report {
             bundle: "main/web".into(),
             generation,
@@ -416,16 +429,12 @@ fn suspension_shows_end_actor_origin_and_resume_command() {
 }
 
 #[test]
-fn suspension_notes_a_spoke_that_is_too_old() {
+fn suspension_of_a_cluster_covers_its_bundles() {
     let mut fixture = Fixture::new();
     fixture.see("v1", Sync::Applied, Health::Healthy, None);
     fixture.act(OperatorAction::Suspend { cluster: "a".into(), bundle: None, duration_millis: 3_600_000 });
-    fixture.connections.get_mut("a").unwrap().ignores_suspensions = true;
-    assert!(!fixture.bundle().suspended);
-    assert!(
-        fixture.suspensions()[0]
-            .contains("by ada (whole cluster): an audit; run `drover resume a` to end it (the spoke is too old")
-    );
+    assert!(fixture.bundle().suspended);
+    assert!(fixture.suspensions()[0].contains("by ada (whole cluster): an audit; run `drover resume a` to end it"));
     let cluster = clusters(&fixture.fleet, &fixture, &[], &[]).remove(0);
     assert_eq!(cluster.hold.map(|hold| hold.kind), Some(HoldKind::Suspended));
 }

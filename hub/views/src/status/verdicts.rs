@@ -31,14 +31,14 @@ pub(super) fn describe_without_evidence(
 }
 
 /// The updated clusters without a verdict that the current wave waits for; empty if others are still updating.
-pub(super) fn undecided(fleet: &Fleet, bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
+pub(super) fn undecided(bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
     let Some(rollout) =
         bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.skips_gates())
     else {
         return RoaringBitmap::new();
     };
     let without = bundle.without_evidence() - &rollout.skipped.0;
-    let interrupted = (fleet.interrupted(bundle, offline) & &rollout.blocked.0) - &rollout.skipped.0;
+    let interrupted = (bundle.interrupted(offline) & &rollout.blocked.0) - &rollout.skipped.0;
     if rollout.in_flight() > without.len() + interrupted.len() {
         return RoaringBitmap::new();
     }
@@ -55,7 +55,7 @@ pub(super) fn describe_undecided(
     bundle: &Bundle,
     offline: &RoaringBitmap,
 ) -> Option<Message> {
-    let awaited = undecided(fleet, bundle, offline);
+    let awaited = undecided(bundle, offline);
     let (cluster, known) = fleet.by_number(awaited.min()?)?;
     let cause = match bundle.reports.verdicts().no_evidence.contains(known.number) {
         true => describe_without_evidence(fleet, replica, name, &awaited)?,
@@ -135,14 +135,7 @@ pub(super) fn describe_absent(
 /// Clusters whose reports are read for a rollout's notes. Most have the same ones.
 const NOTED_CLUSTERS_MAX: usize = 20;
 
-/// `unjudged` are the clusters whose spoke is too old for verdicts.
-pub(super) fn notes(
-    fleet: &Fleet,
-    replica: &dyn StatusSource,
-    name: &str,
-    bundle: &Bundle,
-    unjudged: &RoaringBitmap,
-) -> Vec<String> {
+pub(super) fn notes(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle) -> Vec<String> {
     let verdicts = bundle.reports.verdicts();
     // The notes of a cluster that is still to be updated are about an earlier release.
     let is_current = |cluster: &u32| {
@@ -157,10 +150,6 @@ pub(super) fn notes(
     let mut notes = reported_notes(fleet, replica, name, noted.into_iter());
     if verdicts.with_kept_objects.0.iter().any(|cluster| bundle.deletable_kept(cluster).is_some()) {
         notes.push(format!("a commit can declare what was left again; if that is not needed, `drover rollout approve {name} --deletions` lists and deletes it"));
-    }
-    let old = bundle.rollout.as_ref().map(|rollout| &rollout.moved.0 & unjudged).unwrap_or_default();
-    if let Some(cluster) = old.min().and_then(|number| fleet.names().get(&number)) {
-        notes.push(format!("{}: {OLD_SPOKE}", with_more(cluster.clone(), old.len() - 1)));
     }
     notes
 }
@@ -209,5 +198,3 @@ fn reported_notes(
     };
     found.into_iter().take(proto_model::verdict::NOTES_MAX).map(line).collect()
 }
-
-const OLD_SPOKE: &str = "judged by health alone, because the spoke is older than 0.3.0";

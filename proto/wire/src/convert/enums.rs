@@ -28,4 +28,4 @@ convert_enum!(write_sync, read_sync, "report.sync", Sync, SyncState: Pending App
 convert_enum!(write_health, read_health, "report.health", Health, Health: Progressing Healthy Degraded Unknown);
 convert_enum!(write_prune, read_prune, "recount.prune", Prune, Prune: Delete First Confirm Keep);
 convert_enum!(write_refusal, read_refusal, "refused.reason", Refusal, Refusal:
-    Revoked DuplicateIdentity OtherCluster Displaced TooOld Removed Retry ForeignFence);
+    Revoked DuplicateIdentity OtherCluster Displaced Removed Retry ForeignFence);

@@ -2,8 +2,6 @@
 
 use proto_model::limits;
 use proto_model::name::check_full_bundle;
-use proto_model::old_text;
-use proto_model::protocol_text::DIFF_PENDING;
 use proto_model::query::{Answer, Query, QueryKind, QueryResult, Question};
 
 use super::{
@@ -62,7 +60,9 @@ pub fn read_query(query: msg::Query) -> Result<Query, WireError> {
 pub fn write_answer(id: u64, result: Result<&Answer, &String>) -> msg::Answer {
     let outcome = match result {
         Ok(Answer::Diff(diff)) => Outcome::Diff(live_diff::write_diff(diff)),
-        Ok(Answer::DiffPending) => Outcome::Refused(format!("{DIFF_PENDING}; ask again for its result")),
+        Ok(Answer::DiffPending) => {
+            Outcome::Refused("the playbook has not finished in check mode yet; ask again for its result".into())
+        }
         Ok(Answer::Objects(page)) => Outcome::Objects(object_list::write_page(page)),
         Ok(Answer::Tree(tree)) => Outcome::Tree(object_tree::write_tree(tree)),
         Ok(Answer::LogAccepted) => Outcome::Log(msg::LogAccepted {}),
@@ -83,9 +83,7 @@ pub fn read_answer(answer: msg::Answer) -> Result<QueryResult, WireError> {
         Outcome::DryRun(finding) => Ok(Answer::DryRun(dry_run::read_finding(finding))),
         Outcome::Prepull(progress) => Ok(Answer::Prepull(prepull::read_progress(progress))),
         Outcome::Comparison(page) => Ok(Answer::Comparison(comparison::read_page(page)?)),
-        Outcome::Refused(reason) if answer.diff_pending || old_text::is_diff_pending(&reason) => {
-            Ok(Answer::DiffPending)
-        }
+        Outcome::Refused(_) if answer.diff_pending => Ok(Answer::DiffPending),
         Outcome::Refused(reason) => Err(required_text("answer.refused", reason, limits::FAILURE_BYTES_MAX)?),
     })
 }

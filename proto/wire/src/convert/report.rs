@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use proto_model::name::check_full_bundle;
-use proto_model::{Identity, ObjectProblem, ProblemParts, ProblemReason, Report, limits, old_text};
+use proto_model::{Identity, ObjectProblem, ProblemParts, ProblemReason, Report, limits};
 
 use super::enums::{read_health, read_sync, write_health, write_sync};
 use super::verdict::{read_release, write_note};
@@ -34,7 +34,7 @@ impl From<&Report> for msg::Report {
             has_unreverted_hook: report.release.has_unreverted_hook,
             is_own_fault: report.release.is_own_fault,
         };
-        // The limit is older than the parts. Only the first problem's are shown, and the hub can decode the others.
+        // The limit is older than the parts. Only the first problem's are shown.
         if message.problems.len() > 1 && message.encoded_len() > limits::SYNC_REPORT_BYTES_MAX {
             message.problems.iter_mut().skip(1).for_each(|problem| problem.parts = None);
         }
@@ -111,7 +111,7 @@ fn read_problem(problem: msg::Problem) -> Result<ObjectProblem, WireError> {
         is_crashing_update: problem.crashing_update,
         ..ObjectProblem::new(problem.object.map(read_identity).transpose()?, problem.r#final, message)
     };
-    let Some(sent) = problem.parts else { return Ok(old_text::problem(read)) };
+    let Some(sent) = problem.parts else { return Ok(read) };
     let msg::ProblemParts {
         pod,
         container,
@@ -169,24 +169,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn problems_of_released_spokes_get_reasons() {
-        use ProblemReason::{Dependency, NotOwned, OwnedByBundle, SuspendedAtHub, SuspendedLocally};
-        let kind = proto_model::GroupKind::of("v1", "ConfigMap");
-        let map = Identity { kind, namespace: "shop".into(), name: "a".into() };
-        for (object, message, reason, other_bundle) in [
-            (None, "waits for bundle main/db (healthy)", Some(Dependency), Some("main/db")),
-            (None, "waits for bundle main/db, which depends on this bundle", Some(Dependency), Some("main/db")),
-            (None, "is suspended until 2026-05-01T14:30:00Z", Some(SuspendedLocally), None),
-            (None, "is suspended at the hub until 2026-05-01T14:30:00Z", Some(SuspendedAtHub), None),
-            (Some(&map), "belongs to bundle team/web in this cluster", Some(OwnedByBundle), Some("team/web")),
-            (Some(&map), "exists, not ours: ConfigMap shop/a", Some(NotOwned), None),
-            (Some(&map), "is suspended until its controller says so", None, None),
-        ] {
-            let plain = ObjectProblem::new(object.cloned(), false, message.into());
-            assert_eq!(read_problem(write_problem(&plain)).unwrap(), plain, "a current spoke's message is not parsed");
-            let read = read_problem(msg::Problem { parts: None, ..write_problem(&plain) }).unwrap();
-            assert_eq!((read.reason, read.other_bundle.as_deref(), &*read.message), (reason, other_bundle, message));
-        }
+    fn message_of_a_problem_is_not_parsed() {
+        let plain = ObjectProblem::new(None, false, "waits for bundle main/db (healthy)".into());
+        assert_eq!(read_problem(write_problem(&plain)).unwrap(), plain);
+        assert_eq!(read_problem(msg::Problem { parts: None, ..write_problem(&plain) }).unwrap(), plain);
     }
 
     fn crashing_report() -> Report {

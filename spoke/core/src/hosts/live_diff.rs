@@ -1,6 +1,6 @@
 //! Answers `drover diff` with a run in check mode.
 //!
-//! Such a run can take longer than the hub waits. The request is then answered with [`DIFF_PENDING`], the run goes on, and its
+//! Such a run can take longer than the hub waits. The request is then answered with [`Answer::DiffPending`], the run goes on, and its
 //! result is kept for the next request.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,11 +5,13 @@
 //!
 //! The marks alone never prove ownership: an object is recovered or deleted only if Drover also applied it.
 
-use proto_model::protocol_text::{NOT_OWNED, OWNED_BY_BUNDLE};
 use proto_model::{Digest, Identity};
 use serde_json::Value as Json;
 
 use crate::object::live::{Live, OWNER_ANNOTATION, OWNER_LABEL, OwnerMark};
+
+/// Starts the problem of an existing object that may not be adopted.
+pub(crate) const NOT_OWNED: &str = "exists, not ours";
 
 /// A hub and bundle that may own an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +97,7 @@ pub fn conflict_message(ownership: &Ownership, identity: &Identity) -> Option<St
     match ownership {
         Ownership::Ours => None,
         Ownership::OtherBundle(bundle) => {
-            Some(format!("{OWNED_BY_BUNDLE}{bundle} in this cluster; remove it from one of the two bundles"))
+            Some(format!("belongs to bundle {bundle} in this cluster; remove it from one of the two bundles"))
         }
         Ownership::OtherHub(hub) => {
             Some(format!("{NOT_OWNED}: {identity} belongs to hub {hub}; delete it or rename the object in Git"))

@@ -14,7 +14,7 @@ use proto_model::query::Query;
 use proto_model::receipt::Returned;
 use proto_model::resume::{Interrupted, ReceivedVariants};
 use proto_model::variant::{APPLY_RULES, OnRemoval};
-use proto_model::{Digest, Fence, Identity, Report, report, suspend};
+use proto_model::{Digest, Fence, Identity, Report, report};
 
 use crate::backend::Backend;
 use crate::context::Context;
@@ -144,10 +144,8 @@ impl HubSession {
             rules: RULES,
             version: version.to_owned(),
             queries: cx.capabilities(),
-            suspend_version: suspend::VERSION,
             suspended: !ledger.hub_suspensions.is_empty(),
             age_recipients: cx.age_keys().recipients().clone(),
-            recount_version: delta::RECOUNT_VERSION,
             receipts: Some(store.receipts.sum()),
             apply_rules: APPLY_RULES,
             backend: backend.kind(),

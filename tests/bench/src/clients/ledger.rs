@@ -12,7 +12,7 @@ use proto_model::query::Capabilities;
 use proto_model::receipt::{self, Returned, SealedReceipts};
 use proto_model::resume::Interrupted;
 use proto_model::variant::APPLY_RULES;
-use proto_model::{Digest, Fence, Health, Report, Sync, Variables, assign, suspend};
+use proto_model::{Digest, Fence, Health, Report, Sync, Variables, assign};
 
 use super::content::Content;
 
@@ -60,12 +60,10 @@ impl Ledger {
             rules: assign::RULES,
             version: env!("CARGO_PKG_VERSION").into(),
             queries: Capabilities { kinds: Box::default() },
-            suspend_version: suspend::VERSION,
             receipts: self.is_like_spoke.then(|| receipt::sum(self.receipts.values().map(|receipt| receipt.id))),
             suspended: false,
             age_recipients: AgeRecipients::default(),
             is_observing: false,
-            recount_version: delta::RECOUNT_VERSION,
             apply_rules: APPLY_RULES,
             backend: Backend::Kubernetes,
             interrupted: Interrupted { has_parts: false, partial: None },

@@ -113,7 +113,7 @@ impl Pacing {
         let outages = fleet
             .bundles()
             .get(name)
-            .map(|bundle| fleet.interrupted(bundle, &(&rollout.blocked.0 & &rollout.members.0)))
+            .map(|bundle| bundle.interrupted(&(&rollout.blocked.0 & &rollout.members.0)))
             .unwrap_or_default();
         let doubted = rollout.application.clusters_where(|_| true);
         let outages = outages | (&doubted & &rollout.blocked.0 & &rollout.members.0);

@@ -49,7 +49,7 @@ impl Moves<'_> {
         let Self { rollout, fleet, bundle, .. } = self;
         let mut updating = rollout.unhealthy.key_set();
         updating -= &rollout.failed.0 | &rollout.skipped.0;
-        updating -= fleet.interrupted(bundle, &rollout.blocked.0);
+        updating -= bundle.interrupted(&rollout.blocked.0);
         let is_finished = rollout.state == State::Done && !rollout.is_rollback;
         if context.exemptions.applies(Exemption::DependencyDownTakesNoSlot, is_finished && !rollout.blocked.is_empty())
         {

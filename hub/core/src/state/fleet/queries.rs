@@ -5,7 +5,6 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_desired::feature::Feature;
 use hub_desired::goal::Pair;
 use hub_desired::waves::GroupMembers;
 use proto_model::delta::Strays;
@@ -82,14 +81,6 @@ impl Fleet {
     #[must_use]
     pub fn suspension(&self, cluster: &str, bundle: &str) -> Option<(&str, &Suspension)> {
         self.holds.suspension(cluster, bundle)
-    }
-
-    /// The updated clusters among `offline` that have reported nothing against the release.
-    #[must_use]
-    pub fn interrupted(&self, bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
-        bundle.interrupted(offline, |cluster| {
-            self.by_number(cluster).is_some_and(|(_, known)| known.supported_rules() >= Feature::Verdicts.apply_rules())
-        })
     }
 
     /// The commits that a dependent's `updates` have, and whose other part the dependency lacks there or fails on.

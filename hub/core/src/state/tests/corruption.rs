@@ -36,7 +36,7 @@ fn hub() -> (Hub, Vec<Entry>) {
         orphans: Bits([0].into()),
         fallbacks: Vec::new(),
         steps: vec![crate::state::rollout::Step::End],
-        causes: vec![(7, StoredFailure::Sentence("Failed".into()))],
+        causes: vec![(7, proto_model::failure::Failure::Offline.into())],
         head_starts: Bits([1].into()),
         recalls: Bits([1].into()),
         parks: Bits([1].into()),

@@ -209,7 +209,7 @@ fn completed_removal_frees_its_slot() {
 
 #[test]
 fn removal_completes_after_its_cluster_reconnects() {
-    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}], "offline": "fail"}"#);
     fixture.hub.publish_to("c2", &[("web", first)], &["a"]);
     fixture.hub.approve("web", "r1");
     let cluster = fixture.hub.bundle("web").assignments.removing().0.min().unwrap();
@@ -378,7 +378,8 @@ fn remembers_two_failed_releases() {
 /// The release itself may have taken the canary offline.
 #[test]
 fn offline_canary_is_rolled_back_on_reconnect() {
-    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
+    let (mut fixture, first) =
+        RolloutFixture::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback", "offline": "fail"}"#);
     let bad = fixture.publish("c2", 3);
     let canary = fixture.clusters_with(bad)[0].to_owned();
     fixture.set_offline(&[&canary]);

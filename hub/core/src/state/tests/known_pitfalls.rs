@@ -1,5 +1,7 @@
 //! Regression tests for mistakes that other rollout controllers are known to make.
 
+use proto_model::{Health, Report};
+
 use super::rollout::{CANARY, RolloutFixture};
 use crate::state::command::RolloutAction;
 use crate::state::rollout::State;
@@ -39,6 +41,11 @@ fn offline_cluster_does_not_keep_a_slot_forever() {
     fixture.report_healthy("a", two);
     let three = fixture.publish("c3", 4);
     let (given, _) = split(&fixture, three);
+    let generation = fixture.hub.generation(&given[0]);
+    let healthy = fixture.hub.healthy_report(&three);
+    let starting = Report { bundle: "main/web".into(), generation, health: Health::Progressing, ..healthy };
+    fixture.hub.queue.report(given[0].clone(), fixture.hub.session(&given[0]), starting);
+    fixture.hub.run();
     fixture.set_offline(&[&given[0]]);
     fixture.advance(16);
     fixture.act(RolloutAction::Resume).unwrap();

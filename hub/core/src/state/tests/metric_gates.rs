@@ -127,7 +127,7 @@ fn breach_fails_the_wave_whatever_its_budget() {
     assert!(matches!(rollout.state, State::Failed(_)) && gated.updated() == 1);
     let reason = r#"metric gate "errors" measured 0.25, above max 0.1 for {pod="p"}"#;
     assert_eq!(
-        Vec::from_iter(rollout.failure_causes.values().filter_map(|stored| Some(stored.cause()?.into_owned()))),
+        Vec::from_iter(rollout.failure_causes.values().map(|cause| (**cause).clone())),
         [proto_model::failure::Failure::MetricGate { reason: reason.to_string() }]
     );
 

@@ -84,7 +84,8 @@ fn content_that_was_never_healthy_is_no_fallback() {
 
 #[test]
 fn rollback_does_not_wait_for_a_removed_cluster() {
-    let (mut fixture, _) = RolloutFixture::new(ROLLBACK);
+    let (mut fixture, _) =
+        RolloutFixture::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback", "offline": "fail"}"#);
     let bad = fixture.publish("c2", 3);
     let canary = canary(&fixture, bad);
     fixture.set_offline(&[&canary]);

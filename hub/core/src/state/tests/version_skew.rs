@@ -1,5 +1,7 @@
 //! Spokes that are older than the hub.
 
+use proto_model::variant::APPLY_RULES;
+
 use super::*;
 use crate::sync::admission;
 
@@ -43,6 +45,22 @@ fn holds_only_the_bundle_that_needs_a_newer_spoke() {
     assert_eq!(hub.assignment("old", "main/spoke"), Some(spoke));
     hub.connect_spoke("old", 2);
     assert_eq!(hub.assignment("old", "main/web"), Some(after));
+}
+
+#[test]
+fn spoke_of_any_release_gets_its_own_upgrade() {
+    for rules in 0..APPLY_RULES {
+        let mut hub = Hub::new(&["old"]);
+        hub.connect_spoke("old", rules);
+        let (web, new_web) = (hub.variant_needing(1, &names(1)), hub.variant_needing(APPLY_RULES, &names(2)));
+        let spoke = hub.variant_needing(0, &["spoke".into()]);
+        hub.publish("c1", &[("web", web)]);
+        hub.publish("c2", &[("web", new_web), ("spoke", spoke)]);
+        assert_eq!(hub.assignment("old", "main/web"), Some(web), "apply rules {rules}");
+        assert_eq!(hub.assignment("old", "main/spoke"), Some(spoke), "apply rules {rules}");
+        hub.connect_spoke("old", APPLY_RULES);
+        assert_eq!(hub.assignment("old", "main/web"), Some(new_web), "apply rules {rules}");
+    }
 }
 
 #[test]

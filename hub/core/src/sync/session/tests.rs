@@ -50,12 +50,10 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         queries: Default::default(),
         interrupted: Default::default(),
         backend: proto_model::ansible::Backend::Kubernetes,
-        suspend_version: 0,
         receipts: None,
         suspended: false,
         age_recipients: Default::default(),
         is_observing: false,
-        recount_version: 1,
         apply_rules: 0,
     }
 }
@@ -178,8 +176,6 @@ fn recovered_hub_resyncs_first() {
     let items = drain(&mut session);
     assert!(items.len() == 1 && head(&items).set.is_empty() && head(&items).forget.is_empty(), "{items:?}");
     assert!(matches!(session.receive(ToHub::Recount(recount)), Some(SessionEvent::ProtocolError(_))));
-    let old = Hello { recount_version: 0, ..hello };
-    assert_eq!(Session::open(&old, None, None).err(), Some(Refusal::TooOld));
 }
 
 #[test]
@@ -332,10 +328,9 @@ fn suspended(id: u64) -> Suspensions {
 
 #[test]
 fn suspensions_are_sent_once_and_before_any_delta() {
-    let supporting =
-        |suspended| Hello { suspend_version: 1, suspended, ..hello(Fence::default(), assign::root(&BTreeMap::new())) };
+    let holding = |suspended| Hello { suspended, ..hello(Fence::default(), assign::root(&BTreeMap::new())) };
     let session = |hello: &Hello| Session::open(hello, Some(target(1, &[("main/web", "v1")])), None).unwrap();
-    let mut current = session(&supporting(false));
+    let mut current = session(&holding(false));
     current.suspend(&suspended(3));
     let items = drain(&mut current);
     assert!(matches!(&items[..3], [Item::Welcome { .. }, Item::Suspensions(_), Item::Delta(_)]), "{items:?}");
@@ -346,15 +341,11 @@ fn suspensions_are_sent_once_and_before_any_delta() {
     // An empty list is sent only if the spoke still has suspensions to end.
     let nothing = Suspensions::new();
     for (holds, count) in [(false, 0), (true, 1)] {
-        let mut fresh = session(&supporting(holds));
+        let mut fresh = session(&holding(holds));
         fresh.suspend(&nothing);
         let sent = drain(&mut fresh).iter().filter(|item| matches!(item, Item::Suspensions(_))).count();
         assert_eq!(sent, count);
     }
-    // An older spoke does not know the message.
-    let mut old = session(&hello(Fence::default(), assign::root(&BTreeMap::new())));
-    old.suspend(&suspended(3));
-    assert!(!drain(&mut old).iter().any(|item| matches!(item, Item::Suspensions(_))));
 }
 
 #[test]

@@ -267,6 +267,11 @@ impl Fleet {
         let _ = self.raise_level(crate::feature::LEVEL);
     }
 
+    /// Replaces the sentences of all stored failures. No entry can be applied after that.
+    pub(crate) fn decode_failures(&mut self) {
+        self.delivery.decode_failures();
+    }
+
     fn raise_level(&mut self, level: u32) -> Result<(), Refused> {
         let previous = self.level();
         self.header.raise_level(level)?;

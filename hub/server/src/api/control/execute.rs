@@ -248,14 +248,9 @@ impl Commands {
                 ". Its spoke is not connected, so the cluster is removed when it reconnects. To remove it now \
                  and leave the owner labels on its objects, run `drover cluster remove {cluster} --now`"
             ),
-            OperatorAction::Suspend { cluster, .. } => match connected(cluster) {
-                None => ". Its spoke is not connected; the suspension takes effect when it reconnects".into(),
-                Some(connection) if connection.ignores_suspensions => {
-                    ". Its spoke is too old to support suspensions: it gets no updates, but keeps correcting drift"
-                        .into()
-                }
-                Some(_) => String::new(),
-            },
+            OperatorAction::Suspend { cluster, .. } if connected(cluster).is_none() => {
+                ". Its spoke is not connected; the suspension takes effect when it reconnects".into()
+            }
             OperatorAction::Resume { cluster, bundle } => {
                 let local = self.status.locally_suspended(cluster, bundle.as_deref());
                 if local.is_empty() {

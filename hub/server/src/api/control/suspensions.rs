@@ -120,14 +120,13 @@ fn warnings(
     query: &SuspensionQuery<'_>,
     targets: &SuspensionTargets,
 ) -> Vec<String> {
-    let (mut offline, mut too_old, mut local, mut replaced) = (0, 0, 0, 0);
+    let (mut offline, mut local, mut replaced) = (0, 0, 0);
     for name in &targets.names {
         let connection = status.connection(name).filter(|connection| connection.connected);
         offline += usize::from(connection.is_none());
         if query.is_resume {
             local += usize::from(!status.locally_suspended(name, query.bundle).is_empty());
         } else {
-            too_old += usize::from(connection.is_some_and(|connection| connection.ignores_suspensions));
             replaced += usize::from(caller.state.fleet().holds().has_suspension(name, query.bundle));
         }
     }
@@ -135,7 +134,6 @@ fn warnings(
         ("Leaves out", targets.denied, "where you lack the operator role"),
         ("Replaces the suspension of", replaced, "and its end time"),
         ("Takes effect in", offline, "only when the spoke connects"),
-        ("Drift is still corrected in", too_old, "whose spoke is too old for suspensions"),
         ("Other suspensions remain in", targets.still_suspended, "(see `drover status --suspended`)"),
         ("Local suspensions remain in", local, "(run `drover-spoke resume` there)"),
     ];

@@ -206,14 +206,6 @@ fn outage_in_the_whole_fleet_fails_no_dependency() {
 }
 
 #[test]
-fn older_spoke_gives_the_dependent_the_whole_deadline() {
-    let mut hub = linked();
-    hub.fleet.edit_for_test().clusters.get_mut("a").unwrap().apply_rules = Some(APPLICATION_RULES - 1);
-    assert!(hub.commit_db(3, "db2").works(DB).fails(WEB).advance(14).assigns_db(["db2", "db1", "db1"]));
-    assert!(hub.advance(1).assigns_db(["db1"; 3]));
-}
-
-#[test]
 fn release_gets_a_new_deadline_when_its_dependency_is_back() {
     let mut hub = Hub::new();
     lose_the_dependency(&mut hub).shows(WEB, RolloutState::Running, "dependency main/db is not ready");

@@ -1,6 +1,5 @@
 //! Tests that the views follow the fields of a problem, whatever its sentence says.
 
-use hub_core::state::StoredFailure;
 use proto_model::failure::Failure;
 use proto_model::{ProblemParts, ProblemReason};
 
@@ -70,9 +69,10 @@ fn rewording_a_problem_changes_no_status() {
 }
 
 #[test]
-fn old_spoke_gives_the_same_statuses() {
-    let old = |cluster: &str| proto_model::old_text::problem(ObjectProblem { parts: None, ..crash(cluster, None) });
-    assert_eq!(crash_in_two_clusters(old).1, crash_in_two_clusters(|cluster| crash(cluster, None)).1);
+fn problem_without_parts_fails_the_rollout_with_its_message() {
+    let (_, [_, failed, _]) = crash_in_two_clusters(|cluster| ObjectProblem { parts: None, ..crash(cluster, None) });
+    assert!(failed[0].starts_with("Failed"), "{failed:#?}");
+    assert!(failed[0].contains("Pod web-b, container app: CrashLoopBackOff: exit code 1"), "{failed:#?}");
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn cause_is_stored_as_fields() {
     let (hub, _) = crash_in_two_clusters(|cluster| crash(cluster, None));
     let records = hub.fleet.bundles()[WEB].past.rollouts();
     let failed = records.iter().find_map(|record| record.failed.first()).unwrap();
-    assert!(matches!(failed.2, StoredFailure::Fields(_)));
+    assert!(failed.2.is_some());
     let problem = match failed.cause().into_owned() {
         Failure::Reported { problem, .. } => problem,
         _ => None,

@@ -93,20 +93,15 @@ fn fix_in_staging_does_not_release_the_broken_commit() {
 }
 
 #[test]
-fn hub_guesses_that_a_fix_has_broken_again_only_for_an_old_spoke() {
-    use proto_model::verdict::{REPAIR_RULES, Verdict};
-    for (rules, verdict, last) in [
-        (REPAIR_RULES - 1, Verdict::NoEvidence, "one"),
-        (REPAIR_RULES, Verdict::NoEvidence, "two"),
-        (REPAIR_RULES, Verdict::Failing, "one"),
-    ] {
+fn proof_lapses_for_a_failure_and_not_without_evidence() {
+    use proto_model::verdict::Verdict;
+    for (verdict, last) in [(Verdict::NoEvidence, "two"), (Verdict::Failing, "one")] {
         let hub = &mut Hub::empty();
-        hub.fleet.edit_for_test().clusters.get_mut("a").unwrap().apply_rules = Some(rules);
         hub.commit_to_stages(1, "one").settle().act(APPROVE_REST).settle().commit_to_stages(2, "two").settle();
         hub.report_with("a", STAGING, (Sync::Applied, Health::Degraded), |report| {
             report.release.verdict = Some(verdict)
         });
-        assert!(hub.act(APPROVE_REST).advance(1).assigns(["", "two", last]), "{rules}, {verdict}");
+        assert!(hub.act(APPROVE_REST).advance(1).assigns(["", "two", last]), "{verdict}");
     }
 }
 

@@ -107,15 +107,23 @@ fn push_without_name(out: &mut String, word: &str, cluster: &str) {
 
 #[cfg(test)]
 mod tests {
-    use proto_model::{GroupKind, Identity, ObjectProblem, old_text};
+    use proto_model::{GroupKind, Identity, ObjectProblem, ProblemParts};
 
     use super::*;
 
-    /// Folds an old spoke's sentence about a Job.
-    fn fold_sentence(text: &str, reason: ProblemReason, cluster: &str) -> Message {
+    fn of_job(message: String) -> ObjectProblem {
         let job = Identity { kind: GroupKind::of("batch/v1", "Job"), namespace: "shop".into(), name: "a".into() };
-        let reported = old_text::problem(ObjectProblem::new(Some(job), false, text.into()).with_reason(reason));
-        fold(&Problem::new(&reported, false), cluster)
+        ObjectProblem::new(Some(job), false, message)
+    }
+
+    fn of_pod(pod: &str, container: &str, state: &str, detail: &str) -> ObjectProblem {
+        let [pod, container, state, detail] = [pod, container, state, detail].map(String::from);
+        let parts = ProblemParts { pod, container, state, detail, ..ProblemParts::default() };
+        ObjectProblem { parts: Some(Box::new(parts.clone())), ..of_job(parts.sentence()) }
+    }
+
+    fn fold_reported(reported: &ObjectProblem, reason: ProblemReason, cluster: &str) -> Message {
+        fold(&Problem::new(&reported.clone().with_reason(reason), false), cluster)
     }
 
     #[test]
@@ -136,12 +144,16 @@ mod tests {
         use ProblemReason::{
             CrashLoop, JobFailed, PodsForbidden, ProgressDeadline, ReplicaFailure, StuckPod, Unschedulable,
         };
-        let crash = |pod: &str, code: u8| format!("Pod {pod}, container app: CrashLoopBackOff: exit code {code}");
-        let nodes = |pod: &str, causes: &str| format!("Pod {pod}: Unschedulable: {causes}");
-        let stuck = |pod: &str| format!("Pod {pod} is stuck on an abandoned revision; delete it");
-        let quota = |name: &str, used: u8| format!("exceeded quota: {name}, requested: cpu=1, used: cpu={used}");
-        let forbidden = |counts: &str| format!("{counts}; cannot read its Pods");
-        let late = |name: &str, text: &str| format!("ReplicaSet \"{name}\" {text}");
+        let crash = |pod: &str, code: u8| of_pod(pod, "app", "CrashLoopBackOff", &format!("exit code {code}"));
+        let nodes = |pod: &str, causes: &str| of_pod(pod, "", "Unschedulable", causes);
+        let stuck = |pod: &str| ObjectProblem {
+            message: format!("Pod {pod} is stuck on an abandoned revision; delete it"),
+            ..of_pod(pod, "", "", "")
+        };
+        let quota =
+            |name: &str, used: u8| of_job(format!("exceeded quota: {name}, requested: cpu=1, used: cpu={used}"));
+        let forbidden = |counts: &str| of_job(format!("{counts}; cannot read its Pods"));
+        let late = |name: &str, text: &str| of_job(format!("ReplicaSet \"{name}\" {text}"));
         for (reason, [one, same, other]) in [
             (CrashLoop, [crash("web-x2k9p", 1), crash("web-5d8c7b9f6-zzzzz", 1), crash("web-x2k9p", 2)]),
             (JobFailed, [crash("migrate-0-x2k9p", 1), crash("migrate-3-b4n7q", 1), crash("migrate-0-x2k9p", 137)]),
@@ -158,12 +170,12 @@ mod tests {
                 ],
             ),
         ] {
-            let folded = |text: &str, cluster| fold_sentence(text, reason, cluster);
+            let folded = |problem: &ObjectProblem, cluster| fold_reported(problem, reason, cluster);
             assert_eq!(folded(&one, "store-1"), folded(&same, "store-2"));
             assert_ne!(folded(&one, "store-1"), folded(&other, "store-1"));
         }
         assert_eq!(
-            fold_sentence(&crash("a-x2k9p", 1), CrashLoop, "store-1"),
+            fold_reported(&crash("a-x2k9p", 1), CrashLoop, "store-1"),
             "CrashLoopBackOff: exit code 1; Job.batch shop/a: Pod <pod>, container app"
         );
     }

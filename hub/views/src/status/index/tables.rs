@@ -76,7 +76,7 @@ fn facets(row: &Deployment) -> impl Iterator<Item = Facet> {
         row.commit.clone().map(Facet::Commit),
         row.drifted.then_some(Facet::Drifted),
         (!row.is_up_to_date).then_some(Facet::Outdated),
-        row.is_suspended().then_some(Facet::Suspended),
+        row.suspended.then_some(Facet::Suspended),
         row.is_unhealthy().then_some(Facet::Unhealthy),
         row.is_failing().then_some(Facet::Failing),
     ];

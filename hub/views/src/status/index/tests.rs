@@ -56,7 +56,7 @@ fn scan<'a>(index: &'a StatusIndex, filter: &Filter) -> (Vec<&'a ClusterRow>, Ve
                     && (filter.holds.is_empty() || has_hold)
                     && (!filter.unhealthy || row.is_unhealthy())
                     && !(filter.behind && row.is_up_to_date)
-                    && (!filter.suspended || row.is_suspended())
+                    && (!filter.suspended || row.suspended)
             });
             rows.extend(row.map(|row| (cluster, &**name, row)));
         }

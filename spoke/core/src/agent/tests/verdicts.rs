@@ -148,11 +148,9 @@ fn unrelated_workload_that_works_for_a_moment_stays_already_broken() {
 #[test]
 fn problem_has_its_pod_container_and_cause_as_fields() {
     let report = with_broken_printer().world.report(SHOP).clone();
-    let (problem, parts) = (&report.problems[0], report.problems[0].parts.as_deref().unwrap());
+    let parts = report.problems[0].parts.as_deref().unwrap();
     assert!(parts.pod.starts_with("printer") && parts.is_complete(), "{parts:?}");
     assert_eq!([&parts.container, &parts.state, &parts.detail], ["app", "CrashLoopBackOff", "exit code 1"]);
-    let without_parts = proto_model::ObjectProblem { parts: None, ..problem.clone() };
-    assert_eq!(&proto_model::old_text::problem(without_parts), problem, "old hubs read the same from the sentence");
 }
 
 #[test]

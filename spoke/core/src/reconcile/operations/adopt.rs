@@ -8,7 +8,6 @@ use std::sync::Arc;
 use proto_model::ProblemReason;
 use proto_model::bind;
 use proto_model::live_diff::{Change, compare};
-use proto_model::protocol_text::NOT_OWNED;
 use proto_model::variant::Adopt;
 use serde_json::Value as Json;
 
@@ -17,7 +16,7 @@ use crate::ledger::inventory::PreviousOwner;
 use crate::ledger::trial::Provenance;
 use crate::object::diff::LiveState;
 use crate::object::foreign_owner::{self, ForeignOwner};
-use crate::object::owner::{self, Ownership};
+use crate::object::owner::{self, NOT_OWNED, Ownership};
 use crate::object::{generated_keys, managed_fields};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
 use crate::reconcile::drift::list_pointers;

@@ -22,7 +22,7 @@ use crate::state::backfill::GoalId;
 use crate::state::delivery::DeliveryHandler;
 use crate::state::rollout::{Rollout, State};
 use crate::state::sources::Sources;
-use crate::state::{Bundle, ClusterId, FAILED_NAMED_MAX, FailedCluster, Grouped, StoredFailure};
+use crate::state::{Bundle, ClusterId, FAILED_NAMED_MAX, FailedCluster, Grouped};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -124,7 +124,7 @@ fn outcome_at_change(handler: &DeliveryHandler<'_>, before: &Bundle, now: &Bundl
     let outcome = if before.rollout.is_none() && !failed.is_empty() {
         let describe = |cluster: ClusterId| {
             let (name, _) = handler.membership.by_number(cluster)?;
-            Some(FailedCluster(name.to_owned(), before.reports.observed_status(cluster), StoredFailure::default()))
+            Some(FailedCluster(name.to_owned(), before.reports.observed_status(cluster), None))
         };
         let clusters = Vec::from_iter(failed.iter().filter_map(describe).take(FAILED_NAMED_MAX));
         CommitOutcome::Failed { more: failed.len() - clusters.len() as u64, clusters }

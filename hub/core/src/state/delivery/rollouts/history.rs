@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use hub_desired::goal::Bits;
 use hub_desired::waves::title;
@@ -14,7 +15,7 @@ use crate::state::command::Observed;
 use crate::state::delivery::releases::commit_results::record_finished;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, ClusterId, Delivery, StoredFailure};
+use crate::state::{Bundle, ClusterId, Delivery};
 
 /// The maximum number of failed clusters named in a record; the rest are only counted.
 pub const FAILED_NAMED_MAX: usize = 50;
@@ -104,14 +105,14 @@ impl RolloutRecord {
 
 /// A failed cluster: its name, last status and cause.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct FailedCluster(pub String, pub Observed, #[serde(default)] pub StoredFailure);
+pub struct FailedCluster(pub String, pub Observed, #[serde(default)] pub Option<Arc<Failure>>);
 
 impl FailedCluster {
     /// The stored cause, or else the status.
     #[must_use]
     pub fn cause(&self) -> Cow<'_, Failure> {
         let Observed(sync, health, _) = self.1;
-        self.2.cause().unwrap_or(Cow::Owned(Failure::Reported { sync, health, problem: None }))
+        self.2.as_deref().map_or(Cow::Owned(Failure::Reported { sync, health, problem: None }), Cow::Borrowed)
     }
 
     /// The cause as one sentence.
@@ -161,7 +162,7 @@ impl DeliveryView<'_> {
             let status =
                 rollout.failed_status.get(&cluster).copied().unwrap_or_else(|| bundle.reports.observed_status(cluster));
             let cause = rollout.failure_causes.get(&cluster).cloned();
-            Some(FailedCluster(name.to_owned(), status, cause.unwrap_or_default()))
+            Some(FailedCluster(name.to_owned(), status, cause))
         });
         RolloutRecord {
             number: rollout.number,
@@ -217,7 +218,7 @@ impl Delivery {
         name: &str,
         bundle: &Bundle,
         cluster: ClusterId,
-        report_of: impl Fn(&str) -> Option<std::sync::Arc<Report>>,
+        report_of: impl Fn(&str) -> Option<Arc<Report>>,
     ) -> Failure {
         match bundle.harmed_dependent(cluster).and_then(|other| self.bundles.get_key_value(other)) {
             Some((other, dependent)) => Failure::InDependent {

@@ -17,7 +17,7 @@ use crate::state::delivery::assignments::track_record::record_failures;
 use crate::state::delivery::rollouts::shared_commits::share_failure;
 use crate::state::delivery::rollouts::supersede::start_next_rollout;
 use crate::state::rollout::{Rollout, State, Step};
-use crate::state::{Bundle, FAILED_NAMED_MAX, GateBreach, StoredFailure};
+use crate::state::{Bundle, FAILED_NAMED_MAX, GateBreach};
 
 /// The latest verdict on all gates of the current group. Times are fleet time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +73,7 @@ pub(in crate::state::delivery) fn record_gate_result(handler: &mut DeliveryHandl
         let clusters = bundle.gated_clusters(&rollout, &rollout.members);
         let room = FAILED_NAMED_MAX.saturating_sub(rollout.failure_causes.len());
         rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, bundle.reports.observed_status(cluster))));
-        let cause = StoredFailure::from(Failure::MetricGate { reason: reason.clone() });
+        let cause = Arc::new(Failure::MetricGate { reason: reason.clone() });
         rollout.failure_causes.extend(clusters.iter().take(room).map(|cluster| (cluster, cause.clone())));
         record_failures(&mut bundle, &clusters);
         rollout.apply_step(&Step::Fail(Bits(clusters)), now);

@@ -10,6 +10,7 @@
 //! stops while there is no leader. Wall-clock time only opens maintenance windows.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use hub_desired::goal::Bits;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
@@ -17,6 +18,7 @@ use hub_desired::source::selector::Selector;
 use hub_desired::waves::WaveGroup;
 use imbl::OrdMap;
 use proto_model::Digest;
+use proto_model::failure::Failure;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
@@ -88,8 +90,7 @@ pub struct Rollout {
     pub skipped: Bits,
     /// Approvals, by wave index.
     pub approved: BTreeMap<u32, Attribution>,
-    /// The people who have approved a wave that needs several, by wave index. The last one is also in `approved`. From
-    /// level 10.
+    /// The people who have approved a wave that needs several, by wave index. The last one is also in `approved`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub approvers: BTreeMap<u32, Vec<Attribution>>,
     pub state: State,
@@ -101,7 +102,7 @@ pub struct Rollout {
     /// Why they failed, for up to `FAILED_NAMED_MAX` clusters.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     #[serde(rename = "failed_words")]
-    pub failure_causes: OrdMap<u32, crate::state::StoredFailure>,
+    pub failure_causes: OrdMap<u32, Arc<Failure>>,
     /// When each group started, in Unix milliseconds. For display only.
     pub entered: Vec<(WaveGroup, u64)>,
     /// When each of those groups ended, in Unix milliseconds; 0 if unknown.
@@ -216,7 +217,7 @@ pub enum Step {
     WaiveApproval(bool),
     /// These clusters disconnected during their update. Each gets a new deadline once, when it reports again.
     Disconnected(Bits),
-    /// Sets [`Turns::reverted`]. This and the following steps are from level 11.
+    /// Sets [`Turns::reverted`].
     Reverted(Bits),
     /// Sets [`Turns::awaited`].
     Await(Bits),

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
+use proto_model::failure::Failure;
 use roaring::RoaringBitmap;
 
 use crate::state::delivery::decisions::rollbacks;
@@ -23,7 +24,7 @@ use crate::state::delivery::rollouts::joint_failures::record_joint_failures;
 use crate::state::delivery::rollouts::linked_rollback::begin_following;
 use crate::state::delivery::{DeliveryHandler, DeliveryView};
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, ClusterId, Column, FAILED_NAMED_MAX, PairId, StoredFailure};
+use crate::state::{Bundle, ClusterId, Column, FAILED_NAMED_MAX, PairId};
 
 /// The clusters in which a dependent's goal has a commit whose other part its dependency lacks, or fails on.
 #[derive(Clone, Debug, PartialEq)]
@@ -256,19 +257,17 @@ pub(in crate::state::delivery) fn share_failure(
     failed: &RoaringBitmap,
 ) {
     if !failed.is_empty() && !bundle.is_rolling_back() {
-        let failed_parts = fail_other_parts(handler, name, bundle, failed, StoredFailure::in_same_commit);
+        let failed_parts = fail_other_parts(handler, name, bundle, failed);
         record_joint_failures(handler, (name, bundle), failed, &failed_parts);
     }
 }
 
 /// Fails the dependencies' parts of a commit where a dependent's part has just failed, and returns their clusters.
-/// `cause_of` gets the dependent's name and cause.
-pub(in crate::state::delivery) fn fail_other_parts(
+fn fail_other_parts(
     handler: &mut DeliveryHandler<'_>,
     name: &str,
     bundle: &Bundle,
     failed: &RoaringBitmap,
-    cause_of: fn(&str, Option<&StoredFailure>) -> StoredFailure,
 ) -> BTreeMap<String, RoaringBitmap> {
     let mut failed_parts = BTreeMap::new();
     let Some(own) = bundle.rollout.as_ref().filter(|own| !own.is_rollback) else { return failed_parts };
@@ -285,7 +284,10 @@ pub(in crate::state::delivery) fn fail_other_parts(
             continue;
         }
         let room = FAILED_NAMED_MAX.saturating_sub(rollout.failure_causes.len());
-        let cause = |cluster: ClusterId| (cluster, cause_of(name, own.failure_causes.get(&cluster)));
+        let cause = |cluster: ClusterId| {
+            let cause = own.failure_causes.get(&cluster).map(|cause| Box::new(Failure::clone(cause)));
+            (cluster, Arc::new(Failure::InSameCommit { bundle: name.into(), cause }))
+        };
         rollout.failure_causes.extend(clusters.iter().take(room).map(cause));
         rollout.failed_status.extend(clusters.iter().map(|cluster| (cluster, other.reports.observed_status(cluster))));
         failed_parts.insert(other_name.to_owned(), clusters.clone());

@@ -28,7 +28,6 @@ pub struct Verdicts {
     pub with_idle_images: Bits,
     pub with_postponed_deletions: Bits,
     pub with_kept_objects: Bits,
-    /// This and the following sets are from level 11.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub with_failed_hook: Bits,
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
@@ -177,11 +176,7 @@ impl Bundle {
     /// Those of `offline` in which the goal was working or had yet to start. A site can lose its power
     /// at any time, so that is no failure, unless the policy says that it is.
     #[must_use]
-    pub(in crate::state) fn interrupted(
-        &self,
-        offline: &RoaringBitmap,
-        gives_verdicts: impl Fn(ClusterId) -> bool,
-    ) -> RoaringBitmap {
+    pub fn interrupted(&self, offline: &RoaringBitmap) -> RoaringBitmap {
         let is_patient = |rollout: &&Rollout| {
             rollout.is_in_progress() && !rollout.is_rollback && rollout.policy.offline != Offline::Fail
         };
@@ -189,7 +184,7 @@ impl Bundle {
         let had_no_fault = |cluster: &ClusterId| match self.reports.verdicts().of(*cluster) {
             Some(Verdict::Pending) => rollout.soaks.is_interrupted(*cluster) || !rollout.has_been_failing(*cluster),
             Some(_) => self.reports.is_passing_alone(*cluster) && !is_failing(self, *cluster),
-            None => self.reports.unconfirmed().contains_key(cluster) && gives_verdicts(*cluster),
+            None => self.reports.unconfirmed().contains_key(cluster),
         };
         ((offline & &rollout.moved.0) - &rollout.failed.0).into_iter().filter(had_no_fault).collect()
     }

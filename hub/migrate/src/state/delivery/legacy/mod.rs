@@ -7,6 +7,7 @@
 pub(super) mod actions;
 pub(super) mod backfill;
 pub(super) mod endings;
+mod failures;
 pub(super) mod moves;
 pub(super) mod proofs;
 pub(super) mod publish;

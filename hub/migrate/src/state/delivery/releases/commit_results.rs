@@ -62,6 +62,13 @@ impl CommitResults {
     pub(in crate::state::delivery) fn is_empty(&self) -> bool {
         self.newest.is_empty()
     }
+
+    pub(in crate::state::delivery) fn failed_clusters_mut(&mut self) -> impl Iterator<Item = &mut FailedCluster> {
+        self.list.iter_mut().flat_map(|result| match &mut result.outcome {
+            CommitOutcome::Failed { clusters, .. } => clusters.as_mut_slice(),
+            _ => &mut [],
+        })
+    }
 }
 
 /// Call it after a publish. `before` is `None` for a new bundle, and `only_adds` says that it takes over from no other.

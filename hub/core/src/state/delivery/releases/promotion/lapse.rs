@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
-use proto_model::verdict::REPAIR_RULES;
 use roaring::RoaringBitmap;
 
 use super::{Candidate, Outcome, Stage};
@@ -67,32 +66,8 @@ pub(in crate::state::delivery) fn stage_with_later_failures(
     name: &str,
     bundle: &Bundle,
 ) -> Option<Arc<Stage>> {
-    let has_old_spoke = |cluster: &u32| {
-        handler.membership.by_number(*cluster).is_some_and(|(_, known)| known.supported_rules() < REPAIR_RULES)
-    };
-    let guessed = broken_again(bundle).into_iter().filter(has_old_spoke).collect();
-    stage_with_failures(handler, name, bundle, guessed)
-}
-
-/// A spoke before apply rules 8 gives the verdict "no evidence" when a fix breaks like the release before it. Once no cluster
-/// passes, those that proved the fix must be among these.
-fn broken_again(bundle: &Bundle) -> RoaringBitmap {
-    if bundle.goals.stage.is_none() || bundle.is_soaking() {
-        return RoaringBitmap::new();
-    }
-    let broken = &bundle.reports.verdicts().no_evidence.0 & &*bundle.reports.with_health(proto_model::Health::Degraded);
-    if !broken.is_empty() && bundle.passing().is_empty() { broken } else { RoaringBitmap::new() }
-}
-
-/// `guessed` are the clusters that count as failing although their spokes do not say so.
-pub(in crate::state::delivery) fn stage_with_failures(
-    handler: &DeliveryHandler<'_>,
-    name: &str,
-    bundle: &Bundle,
-    guessed: RoaringBitmap,
-) -> Option<Arc<Stage>> {
     let stage = bundle.goals.stage.as_deref()?;
-    let failing = bundle.failing() | bundle.reports.apply_failed() | guessed;
+    let failing = bundle.failing() | bundle.reports.apply_failed();
     let troubled = stage.candidates.iter().fold(failing.clone(), |all, candidate| all | &candidate.failed_later.0);
     if troubled.is_empty() || handler.delivery.bundles.values().all(|other| other.goals.promoted_from() != Some(name)) {
         return None;

@@ -11,12 +11,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_desired::goal::Bits;
-use proto_model::verdict::REPAIR_RULES;
 use roaring::RoaringBitmap;
 
 use super::{Candidate, Outcome, Stage};
 use crate::state::delivery::{DeliveryHandler, legacy};
 use crate::state::{Bundle, Delivery};
+
+/// The first apply rules under which a repaired object that breaks again is `Failing`, and no longer "already broken".
+const REPAIR_RULES: u32 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LapsedProof<'a> {
