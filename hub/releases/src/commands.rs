@@ -9,12 +9,20 @@ pub enum Command {
         release: Number,
         wave: usize,
     },
+    /// Corrects the number of approvals, because some no longer count.
+    Recount {
+        release: Number,
+        wave: usize,
+        approvals: usize,
+    },
     /// Lets the release and all newer ones past the stage's stops.
     Unpin(Number),
     Pause,
     /// Ends a pause, and the holds of a restore.
     Resume,
     Retry(Number),
+    /// Forgets what stands against these clusters. A withdrawn release stays withdrawn.
+    Forgive(Clusters),
     /// Leaves the clusters out of this release and older ones.
     Skip(Clusters, Number),
     Supersede,
@@ -54,6 +62,9 @@ pub fn run(app: &mut Application, stage: Stage, command: &Command) -> Result<(),
             app.releases.edit(release).marks.waves[wave].approvals += 1;
             lift_stops(app, stage, release);
         }
+        Command::Recount { release, wave, approvals } => {
+            app.releases.edit(release).marks.waves[wave].approvals = approvals
+        }
         Command::Unpin(release) => lift_stops(app, stage, release),
         Command::Pause => _ = app.header_mut().paused.insert(stage),
         Command::Resume => {
@@ -61,6 +72,7 @@ pub fn run(app: &mut Application, stage: Stage, command: &Command) -> Result<(),
             app.deployments.unconfirmed.set((), Clusters::new());
         }
         Command::Retry(release) => retry(app, stage, release),
+        Command::Forgive(ref clusters) => forgive(app, clusters.clone()),
         Command::Skip(ref clusters, release) => app.deployments.skipped_through.assign(release, clusters),
         Command::Supersede => supersede(app, stage),
         Command::Hotfix(release) => {
@@ -80,7 +92,7 @@ pub fn run(app: &mut Application, stage: Stage, command: &Command) -> Result<(),
 
 fn check(app: &Application, stage: Stage, command: &Command) -> Result<(), Refusal> {
     let (number, wave) = match *command {
-        Command::Pause | Command::Resume | Command::Supersede => return Ok(()),
+        Command::Pause | Command::Resume | Command::Supersede | Command::Forgive(_) => return Ok(()),
         Command::Abort { base: Some(base), last } | Command::RollBack { base: Some(base), last } if base >= last => {
             return Err(Refusal::NotOlder { base, last });
         }
@@ -89,7 +101,7 @@ fn check(app: &Application, stage: Stage, command: &Command) -> Result<(), Refus
         {
             return Err(Refusal::NoRelease(base));
         }
-        Command::Approve { release, wave } => (release, Some(wave)),
+        Command::Approve { release, wave } | Command::Recount { release, wave, .. } => (release, Some(wave)),
         Command::Unpin(release)
         | Command::Retry(release)
         | Command::Skip(_, release)
@@ -100,7 +112,7 @@ fn check(app: &Application, stage: Stage, command: &Command) -> Result<(), Refus
     };
     let policy = &app.releases.find(number).ok_or(Refusal::NoRelease(number))?.declaration;
     let has_wave = wave.is_none_or(|index| policy.waves.get(index).is_some_and(|wave| wave.stage == stage));
-    if has_wave && stage < policy.stage_count() { Ok(()) } else { Err(Refusal::NoWave(number)) }
+    if has_wave && policy.first_wave(stage).is_some() { Ok(()) } else { Err(Refusal::NoWave(number)) }
 }
 
 fn lift_stops(app: &mut Application, stage: Stage, release: Number) {
@@ -138,8 +150,12 @@ fn retry(app: &mut Application, stage: Stage, number: Number) {
         let begun = release.waves_mut(stage).filter(|mark| mark.progress != Progress::Waiting);
         begun.for_each(|mark| mark.progress = Progress::Begun);
     }
+    forgive(app, app.deployments.stage.get(&stage).clone());
+}
+
+/// A site that has undone its update runs what it had before.
+fn forgive(app: &mut Application, clusters: Clusters) {
     let own = &mut app.deployments;
-    let clusters = own.stage.get(&stage).clone();
     own.forgive(&clusters);
     let undone = clusters & own.with_verdict(Verdict::Undone);
     own.verdict.assign(Verdict::Starting, &undone);

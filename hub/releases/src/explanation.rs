@@ -1,9 +1,13 @@
 //! Says why clusters do not run the newest release, with the functions that decide it.
 
-use crate::facts::{Application, Clusters, Hub, Verdict};
+use std::sync::Arc;
+
+use crate::facts::{Application, Clusters, Flag, Hub, Metrics, Number, Release, Verdict};
+use crate::obstacles::NoObstacles;
+
 use crate::rules::holds::{self, Hold, Holds};
-use crate::rules::pipeline;
 use crate::rules::turn::{Moment, Scene, Turn};
+use crate::rules::{evidence, pipeline};
 
 /// Clusters that wait for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +34,48 @@ pub fn explain(hub: &Hub, app: &Application, moment: Moment<'_>, mut clusters: C
     all.push(Waiting { clusters, hold: if app.has_defect() { Hold::Defect } else { Hold::Observing }, wave: 0 });
     all.retain(|waiting| !waiting.clusters.is_empty());
     all
+}
+
+/// Why a release is not cleared for one of its waves. That depends on the facts alone.
+#[must_use]
+pub fn clearance(hub: &Hub, app: &Application, release: Number, wave: usize) -> Option<Hold> {
+    holds::of_release(Scene::new(hub, app, Moment { now: 0, obstacles: &NoObstacles }).turn(release, wave))
+}
+
+/// Whether a newer release has begun that wave, so that the wave never returns to this one.
+#[must_use]
+pub fn is_overtaken(hub: &Hub, app: &Application, release: Number, wave: usize) -> bool {
+    pipeline::is_overtaken(Scene::new(hub, app, Moment { now: 0, obstacles: &NoObstacles }).turn(release, wave))
+}
+
+/// Divides clusters between the waves of a release, by their position.
+#[must_use]
+pub fn waves_of(hub: &Hub, app: &Application, release: Number, among: Clusters) -> Vec<(usize, Clusters)> {
+    let scene = Scene::new(hub, app, Moment { now: 0, obstacles: &NoObstacles });
+    scene.divide(&app.releases[release], among).into_iter().map(|(turn, clusters)| (turn.index, clusters)).collect()
+}
+
+/// The clusters whose metrics can still decide anything, by their release and wave.
+#[must_use]
+pub fn gated_waves(hub: &Hub, app: &Application) -> Vec<(Number, usize, Clusters)> {
+    let scene = Scene::new(hub, app, Moment { now: 0, obstacles: &NoObstacles });
+    let own = &app.deployments;
+    let mut started = own.with_verdict(Verdict::Passing) | own.with_verdict(Verdict::Failing);
+    let unsettled = (&started - own.with_flag(Flag::Passed)) | own.metrics.get(&Metrics::Bad);
+    let is_under_way = |release: &&Arc<Release>| {
+        let mut stages = release.declaration.waves.iter().map(|wave| wave.stage);
+        stages.any(|stage| app.last_finished(stage) < Some(release.number) && release.is_open(stage))
+    };
+    let turns = app.live().iter().rev().filter(is_under_way).flat_map(|release| scene.turns(release));
+    let under_way = turns.filter(|turn| turn.has_begun()).map(|turn| (turn, turn.arrived_in(&turn.members())));
+    let late = scene.judges(&unsettled).into_iter().map(|(turn, _, clusters)| (turn, clusters));
+    let mut waves = Vec::new();
+    for (turn, clusters) in under_way.chain(late) {
+        let gated = evidence::gated(turn, clusters & &started);
+        started -= &gated;
+        waves.extend((!gated.is_empty()).then_some((turn.release.number, turn.index, gated)));
+    }
+    waves
 }
 
 fn explain_wave(own: Turn<'_>, clusters: Clusters, all: &mut Vec<Waiting>) {

@@ -9,7 +9,7 @@
 //! | [`policy`], [`facts`] | The declarations, and all that is stored |
 //! | [`rules`] | A file for each rule. They read facts, and work on sets of clusters |
 //! | [`commands`], [`reports`] | The input of people and of spokes |
-//! | [`obstacles`] | What the rules ask the caller about content |
+//! | [`obstacles`] | What the rules ask their caller |
 //! | [`rows`] | The changes between two states |
 //!
 //! **Invariant:** `tests/model` gives the same moves and holds after every step.
@@ -24,7 +24,7 @@ pub mod reports;
 pub mod rows;
 pub mod rules;
 
-pub use explanation::{Waiting, explain};
+pub use explanation::{Waiting, clearance, explain, gated_waves, is_overtaken, waves_of};
 pub use facts::Hub;
 pub use planning::{Move, Plan, plan};
 pub use rules::turn::Moment;

@@ -1,6 +1,6 @@
-//! What only the caller can know about a cluster and some content, because it takes the content itself.
+//! What the rules ask their caller, because it takes the content itself, a calendar or the holds of the hub.
 
-use crate::facts::{Application, Clusters, Version};
+use crate::facts::{Application, Clusters, Release, Version};
 
 /// Why a cluster cannot get some content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,16 +19,36 @@ pub enum Direction {
     Forward,
 }
 
+/// Each answer is a part of `among`. Plan again when one changes.
 pub trait Obstacles {
-    /// Those of the clusters that the obstacle keeps from the version. Plan again when an answer changes.
+    /// The clusters that the obstacle keeps from the version. It must find one for those whose content is unknown.
     fn find(&self, obstacle: Obstacle, app: &Application, to: (Direction, Version), among: &Clusters) -> Clusters;
+
+    fn suspended(&self, app: &Application, among: &Clusters) -> Clusters;
+
+    fn frozen(&self, app: &Application, among: &Clusters) -> Clusters;
+
+    /// The clusters in which that wave of the release may not start an update now.
+    fn outside_window(&self, app: &Application, wave: (&Release, usize), among: &Clusters) -> Clusters;
 }
 
-/// For a caller that moves no cluster, or has no such content.
+/// For a caller that moves no cluster, or has none of these.
 pub struct NoObstacles;
 
 impl Obstacles for NoObstacles {
     fn find(&self, _: Obstacle, _: &Application, _: (Direction, Version), _: &Clusters) -> Clusters {
+        Clusters::new()
+    }
+
+    fn suspended(&self, _: &Application, _: &Clusters) -> Clusters {
+        Clusters::new()
+    }
+
+    fn frozen(&self, _: &Application, _: &Clusters) -> Clusters {
+        Clusters::new()
+    }
+
+    fn outside_window(&self, _: &Application, _: (&Release, usize), _: &Clusters) -> Clusters {
         Clusters::new()
     }
 }

@@ -24,18 +24,18 @@ pub struct Move {
 
 /// Judges trials, advances waves and moves clusters.
 pub fn plan(hub: &mut Hub, moment: Moment<'_>) -> Plan {
-    for app in &mut hub.applications {
+    for app in hub.applications.iter_mut() {
         recovery::confirm(app, hub.sites.get(&Site::Online));
     }
     let mut moves = Vec::new();
-    for id in 0..hub.applications.len() {
+    for id in hub.applications.ids() {
         update(hub, id, moment, trials::judge);
         update(hub, id, moment, trials::fail_releases);
         advance_waves(hub, id, moment);
         move_clusters(hub, id, moment, &mut moves);
     }
     // A later application's move can put an earlier one in doubt.
-    let wake_at = (0..hub.applications.len()).filter_map(|id| update(hub, id, moment, trials::run_clocks)).min();
+    let wake_at = hub.applications.ids().into_iter().filter_map(|id| update(hub, id, moment, trials::run_clocks)).min();
     Plan { moves, wake_at }
 }
 

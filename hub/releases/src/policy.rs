@@ -1,17 +1,14 @@
 //! An application as Git declares it, apart from its content.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 /// The first wave of a stage soaks this long if another wave follows it, unless it says otherwise.
 const DEFAULT_SOAK_SECS: u64 = 60;
 
-/// A stage's position in its pipeline.
+/// Names a stage within its application. It stays the same when other stages come or go.
 pub type Stage = usize;
-
-/// The digest of an object's identity.
-pub type Object = u64;
 
 /// A label selector in a canonical form. Only the caller reads it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -25,10 +22,10 @@ pub struct Grouping(pub String);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declaration {
     pub name: String,
-    pub replaces: Vec<String>,
-    pub objects: BTreeSet<Object>,
-    /// The waves of all stages, in order.
+    /// The waves of all stages. Those of a stage are together, and follow those of the stage before.
     pub waves: Vec<Wave>,
+    /// The stage before each stage but the first. Several can follow the same one.
+    pub upstream: BTreeMap<Stage, Stage>,
     pub dependencies: Vec<Dependency>,
     /// It has `watch: all`, or changes cluster-scoped objects or `kube-system`.
     pub watches_all: bool,
@@ -46,7 +43,7 @@ pub struct Wave {
     pub max_concurrent: Option<Amount>,
     pub budget: Amount,
     pub has_metric_gate: bool,
-    pub has_windows: bool,
+
     pub on_failure: OnFailure,
     pub offline: Offline,
     pub reverts_at_site: bool,
@@ -88,6 +85,8 @@ pub struct Sample {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependency {
     pub name: String,
+    /// The stage of the other application. `None` means whichever the cluster is in.
+    pub stage: Option<Stage>,
     /// The clusters in which the dependency applies.
     pub selector: Selector,
     pub until_current: bool,
@@ -113,17 +112,45 @@ impl Amount {
 
 impl Declaration {
     pub(crate) fn stage_count(&self) -> usize {
-        self.waves.last().map_or(0, |wave| wave.stage + 1)
+        self.waves.iter().map(|wave| wave.stage + 1).max().unwrap_or(0)
     }
 
-    pub(crate) fn soak_secs(&self, index: usize) -> u64 {
-        let is_first = index == 0 || self.waves[index - 1].stage != self.waves[index].stage;
-        let is_followed = index + 1 < self.waves.len();
-        self.waves[index].soak_secs.unwrap_or(if is_first && is_followed { DEFAULT_SOAK_SECS } else { 0 })
+    /// The position of the stage's first wave.
+    #[must_use]
+    pub fn first_wave(&self, stage: Stage) -> Option<usize> {
+        self.waves.iter().position(|wave| wave.stage == stage)
+    }
+
+    /// The wave that a release passes just before this one.
+    #[must_use]
+    pub fn previous(&self, index: usize) -> Option<usize> {
+        let stage = self.waves[index].stage;
+        let earlier = |stage: Stage| self.waves[..index].iter().rposition(|wave| wave.stage == stage);
+        earlier(stage).or_else(|| earlier(*self.upstream.get(&stage)?))
+    }
+
+    pub(crate) fn has_stage_after(&self, stage: Stage) -> bool {
+        self.upstream.values().any(|upstream| *upstream == stage)
+    }
+
+    /// Whether `stage` is `first`, or comes after it.
+    pub(crate) fn is_from(&self, first: Stage, stage: Stage) -> bool {
+        std::iter::successors(Some(&stage), |stage| self.upstream.get(stage)).any(|stage| *stage == first)
+    }
+
+    /// The wave's own `soak`, or its default.
+    #[must_use]
+    pub fn soak_secs(&self, index: usize) -> u64 {
+        let wave = &self.waves[index];
+        let is_first = self.first_wave(wave.stage) == Some(index);
+        let is_last = self.waves.get(index + 1).is_none_or(|next| next.stage != wave.stage);
+        let is_followed = !is_last || self.has_stage_after(wave.stage);
+        wave.soak_secs.unwrap_or(if is_first && is_followed { DEFAULT_SOAK_SECS } else { 0 })
     }
 
     /// The position of the same wave in this policy. A wave is known by its stage and its name.
-    pub(crate) fn position_of(&self, wave: &Wave) -> Option<usize> {
+    #[must_use]
+    pub fn position_of(&self, wave: &Wave) -> Option<usize> {
         self.waves.iter().position(|own| own.stage == wave.stage && own.name == wave.name)
     }
 

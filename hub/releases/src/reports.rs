@@ -1,6 +1,6 @@
 //! Records what spokes and metric gates report.
 
-use crate::facts::{Application, Clusters, Flag, Hub, Metrics, Verdict};
+use crate::facts::{Application, Clusters, Flag, Metrics, Verdict};
 
 /// Records the verdict on what the clusters were last told to run.
 pub fn verdict(app: &mut Application, clusters: &Clusters, verdict: Verdict) {
@@ -32,10 +32,8 @@ pub fn hook(app: &mut Application, clusters: &Clusters) {
     }
 }
 
-/// The clusters were reinstalled, and run nothing.
-pub fn replaced(hub: &mut Hub, clusters: &Clusters) {
-    for app in &mut hub.applications {
-        app.deployments.end_trials(clusters);
-        app.deployments.worked.clear(clusters);
-    }
+/// The clusters run nothing any more, because they were reinstalled or have left.
+pub fn emptied(app: &mut Application, clusters: &Clusters) {
+    app.deployments.end_trials(clusters);
+    app.deployments.worked.clear(clusters);
 }

@@ -19,6 +19,7 @@ pub enum Row {
     Groups(Grouping, Option<Arc<[Shared]>>),
     AwaitsResume(bool),
     Application(AppId, ApplicationRow),
+    Dropped(AppId),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,18 +49,18 @@ pub fn between(before: &Hub, after: &Hub) -> Vec<Row> {
     if before.awaits_resume != after.awaits_resume {
         rows.push(Row::AwaitsResume(after.awaits_resume));
     }
+    let dropped = before.applications.ids().into_iter().filter(|id| after.applications.find(*id).is_none());
+    rows.extend(dropped.map(Row::Dropped));
     let unknown = Application::default();
-    for app in &after.applications {
-        let own = application_rows(before.applications.get(app.id).unwrap_or(&unknown), app);
+    for app in after.applications.iter() {
+        let own = application_rows(before.applications.find(app.id).unwrap_or(&unknown), app);
         rows.extend(own.into_iter().map(|row| Row::Application(app.id, row)));
     }
     rows
 }
 
 fn flipped<K: Ord + Clone>(before: &Column<K>, after: &Column<K>) -> Option<Column<K>> {
-    let mut difference = before.clone();
-    difference.toggle(after);
-    (!difference.is_empty()).then_some(difference)
+    Some(before.difference(after)).filter(|difference| !difference.is_empty())
 }
 
 fn application_rows(before: &Application, after: &Application) -> Vec<ApplicationRow> {
@@ -96,11 +97,8 @@ pub fn store(hub: &mut Hub, row: &Row) {
         Row::Groups(grouping, Some(groups)) => _ = hub.labels.groups.insert(grouping.clone(), Arc::clone(groups)),
         Row::Groups(grouping, None) => _ = hub.labels.groups.remove(grouping),
         Row::AwaitsResume(awaits_resume) => hub.awaits_resume = *awaits_resume,
-        Row::Application(id, row) => {
-            let missing = hub.applications.len()..=*id;
-            hub.applications.extend(missing.map(|id| Application { id, ..Application::default() }));
-            store_in(&mut hub.applications[*id], row);
-        }
+        Row::Application(id, row) => store_in(hub.applications.entry(*id), row),
+        Row::Dropped(id) => hub.applications.remove(*id),
     }
 }
 

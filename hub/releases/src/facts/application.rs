@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::clusters::{Clusters, Union};
 use super::column::Column;
-use super::content::{Cell, Cells, ContentId, Contents};
-use super::deployments::{AppId, Deployments, Version};
+use super::content::{Cell, ContentId, Contents, Rendering};
+use super::deployments::{AppId, Deployments};
+use super::places;
 use super::proof::Proof;
-use super::release::{Number, Release, Stop};
+use super::release::{Number, Release, Stop, Version};
 use super::releases::Releases;
 use crate::policy::{Declaration, Stage};
 
@@ -27,13 +28,13 @@ pub struct Application {
 /// The facts that are about no single release or cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// From Git's head. An application that has left Git keeps its policy, and has no objects.
+    /// From Git's head. An application that has left Git keeps its policy.
     pub declaration: Arc<Declaration>,
     /// Its direct and indirect dependencies in the same cluster.
     pub needs: BTreeSet<AppId>,
-    /// Git's head has its objects under this new name, without `replaces`.
-    pub unannounced_rename: Option<Arc<Declaration>>,
-    /// The releases before this one come from a backup. They are only history.
+    /// Nothing moves, because it is unclear what Git's head means by this application.
+    pub has_defect: bool,
+    /// The releases before this one come from a backup, or had other members. They are only history.
     pub first_release: Number,
     pub stops: Vec<Stop>,
     pub paused: BTreeSet<Stage>,
@@ -49,7 +50,7 @@ impl Application {
     /// Whether a defect in Git holds it.
     #[must_use]
     pub fn has_defect(&self) -> bool {
-        self.header.unannounced_rename.is_some()
+        self.header.has_defect
     }
 
     /// The newest release that has finished the stage, and is not withdrawn from it.
@@ -63,29 +64,66 @@ impl Application {
         Arc::make_mut(&mut self.header)
     }
 
-    /// A new content that has `cells` for the clusters in `scope`, and is like the newest release elsewhere. Also returns
-    /// the cells in which the two differ.
-    pub(crate) fn add_content(&mut self, scope: &Clusters, cells: &Cells) -> (ContentId, Vec<Cell>) {
-        self.proof.note_absences(&self.contents, scope, cells);
-        let contents = Arc::make_mut(&mut self.contents);
-        let id = contents.copy(self.releases.last().map(|release| release.content).unwrap_or_default());
-        (id, contents.rewrite(id, scope, cells))
+    /// The clusters for which the content is not rendered.
+    #[must_use]
+    pub fn unknown(&self, content: ContentId) -> &Clusters {
+        self.contents.unknown(content)
     }
 
-    /// Gives the clusters other cells in all releases. They start afresh, with the content that they run. Returns the cells
-    /// whose holders have changed.
-    pub(crate) fn rerender(&mut self, clusters: &Clusters, render: impl Fn(&Release) -> Cells) -> Vec<Cell> {
+    /// Those of the clusters for which the two contents are not known to be the same.
+    #[must_use]
+    pub fn differing(&self, first: ContentId, second: ContentId, among: &Clusters) -> Clusters {
+        among - self.contents.alike(first, second, among.clone())
+    }
+
+    /// Every version that a cluster runs, or can get.
+    pub fn versions(&self) -> impl Iterator<Item = Version> {
+        let own = &self.deployments;
+        let running = own.runs.iter().chain(own.previous.iter()).map(|(version, _)| *version);
+        let worked = own.worked.iter().map(|((_, version), _)| *version);
+        self.releases.iter().map(|release| release.version()).chain(running).chain(worked)
+    }
+
+    /// A new content that is like the newest release.
+    pub(crate) fn add_content(&mut self) -> ContentId {
+        Arc::make_mut(&mut self.contents).copy(self.releases.last().map(|release| release.content).unwrap_or_default())
+    }
+
+    /// Gives the clusters in `scope` other cells in one content. Returns the cells whose holders have changed.
+    pub(crate) fn render(&mut self, id: ContentId, scope: &Clusters, rendering: &Rendering) -> Vec<Cell> {
+        self.proof.note_absences(&self.contents, scope, rendering);
+        Arc::make_mut(&mut self.contents).rewrite(id, scope, rendering)
+    }
+
+    /// Gives the clusters other cells in all releases. They start afresh, with the content that they run.
+    /// Returns the cells whose holders have changed.
+    pub(crate) fn rerender(&mut self, clusters: &Clusters, render: impl Fn(&Release) -> Rendering) -> Vec<Cell> {
         let mut renderings =
             BTreeMap::from_iter(self.releases.iter().map(|release| (release.content, render(release))));
-        renderings.values().for_each(|cells| self.proof.note_absences(&self.contents, clusters, cells));
+        renderings.values().for_each(|rendering| self.proof.note_absences(&self.contents, clusters, rendering));
         let contents = Arc::make_mut(&mut self.contents);
         self.deployments.forget_history(clusters);
         for (version, own) in Vec::from_iter(self.deployments.versions_of(clusters)) {
             let content = contents.copy(version.content);
-            renderings.insert(content, contents.extract(content, clusters));
+            let (cells, unknown) = (contents.extract(content, clusters), contents.unknown(content).clone());
+            renderings.insert(content, Rendering { cells, unknown, unchanged: Vec::new() });
             self.deployments.start_trials(Version { release: None, content }, &own);
         }
         contents.rewrite_all(clusters, &renderings)
+    }
+
+    /// The other application's places in the same clusters as these. Where both have several, the stages pair up.
+    pub(crate) fn beside(&self, own: &Clusters, other: &Self) -> Clusters {
+        let has_extra = |app: &Self| app.deployments.stage.iter().any(|(_, all)| places::extra(all).next().is_some());
+        if self.id == other.id || !has_extra(self) && !has_extra(other) {
+            return own.clone();
+        }
+        let theirs = other.deployments.stage.all();
+        let paired = places::shared(&self.deployments.stage.all()) & places::shared(&theirs);
+        let by_stage = self.deployments.stage.split(own).map(|(stage, own)| {
+            places::within(other.deployments.stage.get(stage), &(places::clusters_of(&own) & &paired))
+        });
+        by_stage.union() | places::within(&theirs, &(places::clusters_of(own) - &paired))
     }
 
     /// Those of the cells that no release had `before` are untried.

@@ -16,7 +16,7 @@ pub type Clusters = RoaringBitmap;
 pub struct Shared(pub Arc<Clusters>);
 
 /// Roaring's own union of many sets costs 8 KiB of work even if all are tiny.
-pub(crate) trait Union: IntoIterator<Item: Borrow<Clusters>> + Sized {
+pub trait Union: IntoIterator<Item: Borrow<Clusters>> + Sized {
     fn union(self) -> Clusters {
         self.into_iter().fold(Clusters::new(), |all, next| all | next.borrow())
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
-use super::clusters::{Clusters, Shared, Union};
+use super::clusters::{Cluster, Clusters, Shared, Union};
 
 static NO_CLUSTERS: LazyLock<Clusters> = LazyLock::new(Clusters::new);
 
@@ -35,6 +35,24 @@ impl<K: Ord + Clone> Column<K> {
         self.iter().filter(|(key, _)| accepts(key)).map(|(_, clusters)| clusters).union()
     }
 
+    /// The cluster's lowest key.
+    pub fn key_of(&self, cluster: Cluster) -> Option<&K> {
+        self.iter().find(|(_, clusters)| clusters.contains(cluster)).map(|(key, _)| key)
+    }
+
+    /// Each key that some of the clusters have, with those clusters.
+    pub fn split(&self, among: &Clusters) -> impl Iterator<Item = (&K, Clusters)> {
+        self.iter().map(move |(key, own)| (key, own & among)).filter(|(_, own)| !own.is_empty())
+    }
+
+    /// The keys that only one of the two columns gives a cluster.
+    #[must_use]
+    pub fn difference(&self, other: &Self) -> Self {
+        let mut difference = self.clone();
+        difference.toggle(other);
+        difference
+    }
+
     /// The clusters that have any key.
     pub fn all(&self) -> Clusters {
         self.select(|_| true)
@@ -54,24 +72,47 @@ impl<K: Ord + Clone> Column<K> {
         }
     }
 
-    pub(crate) fn add(&mut self, key: K, clusters: &Clusters) {
+    /// Gives the key to these clusters too.
+    pub fn add(&mut self, key: K, clusters: &Clusters) {
         if !clusters.is_subset(self.get(&key)) {
             *Arc::make_mut(&mut self.0.entry(key).or_default().0) |= clusters;
         }
     }
 
-    pub(crate) fn remove(&mut self, key: &K, clusters: &Clusters) {
+    /// Takes the key from these clusters.
+    pub fn remove(&mut self, key: &K, clusters: &Clusters) {
         if !clusters.is_disjoint(self.get(key)) {
             self.set(key.clone(), self.get(key) - clusters);
         }
     }
 
-    pub(crate) fn retain(&mut self, keeps: impl Fn(&K) -> bool) {
+    /// Gives the key to one cluster, or takes it away. An operation on sets would cost as much as the key has clusters.
+    pub fn put(&mut self, key: &K, cluster: Cluster, has_key: bool) {
+        if self.get(key).contains(cluster) == has_key {
+            return;
+        }
+        let own = Arc::make_mut(&mut self.0.entry(key.clone()).or_default().0);
+        if has_key {
+            own.insert(cluster);
+        } else if own.remove(cluster) && own.is_empty() {
+            self.0.remove(key);
+        }
+    }
+
+    /// Takes the accepted keys from one cluster.
+    pub fn take(&mut self, cluster: Cluster, accepts: impl Fn(&K) -> bool) {
+        self.0.retain(|key, Shared(own)| {
+            !(accepts(key) && own.contains(cluster) && Arc::make_mut(own).remove(cluster) && own.is_empty())
+        });
+    }
+
+    /// Drops the other keys.
+    pub fn retain(&mut self, keeps: impl Fn(&K) -> bool) {
         self.0.retain(|key, _| keeps(key));
     }
 
     /// Takes all keys from the clusters.
-    pub(crate) fn clear(&mut self, clusters: &Clusters) {
+    pub fn clear(&mut self, clusters: &Clusters) {
         self.0.retain(|_, Shared(own)| {
             if !own.is_disjoint(clusters) {
                 *Arc::make_mut(own) -= clusters;
@@ -81,14 +122,14 @@ impl<K: Ord + Clone> Column<K> {
     }
 
     /// Makes this the only key of the clusters.
-    pub(crate) fn assign(&mut self, key: K, clusters: &Clusters) {
+    pub fn assign(&mut self, key: K, clusters: &Clusters) {
         let others = clusters - self.get(&key);
         self.clear(&others);
         self.add(key, &others);
     }
 
     /// Keeps what only one of the two columns has. That both computes a difference and applies it.
-    pub(crate) fn toggle(&mut self, other: &Self) {
+    pub fn toggle(&mut self, other: &Self) {
         for (key, Shared(clusters)) in &other.0 {
             let is_shared = self.0.get(key).is_some_and(|own| Arc::ptr_eq(&own.0, clusters));
             self.set(key.clone(), if is_shared { Clusters::new() } else { self.get(key) ^ &**clusters });

@@ -9,6 +9,7 @@ mod edits;
 mod rows;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
@@ -24,9 +25,25 @@ pub type Field = u64;
 /// The digest of a field's value.
 pub type Value = u64;
 pub type Cell = (Field, Value);
-/// A rendering: for each value of each field, the clusters that get it. Cells should share equal sets.
+/// For each value of each field, the clusters that get it. Cells should share equal sets.
 pub type Cells = BTreeMap<Cell, Shared>;
-/// For each field, the clusters in which two contents differ.
+/// Some content, for some of the clusters.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rendering {
+    pub cells: Cells,
+    /// The clusters for which the hub has yet to render it, or cannot. They have no cell.
+    pub unknown: Clusters,
+    /// The fields that stay as the content has them, and are left out. A value for each cluster then costs a release nothing.
+    pub unchanged: Vec<RangeInclusive<Field>>,
+}
+
+impl Rendering {
+    pub(crate) fn leaves(&self, field: Field) -> bool {
+        self.unchanged.iter().any(|fields| fields.contains(&field))
+    }
+}
+
+/// For each field, the clusters in which two contents are known to differ.
 pub(crate) type Changes = BTreeMap<Field, Clusters>;
 
 /// Names one content of an application. The default is the empty content.
@@ -38,6 +55,8 @@ struct Content {
     cells: OrdMap<Cell, Holders>,
     /// The clusters that get anything.
     clusters: Shared,
+    /// For these, it is like no other content, and has no change.
+    unknown: Shared,
 }
 
 /// All contents of one application.
@@ -63,6 +82,10 @@ impl Contents {
         self.all.values().map(|content| &*content.clusters.0).union()
     }
 
+    pub(crate) fn unknown(&self, id: ContentId) -> &Clusters {
+        &self.all[&id].unknown.0
+    }
+
     pub(crate) fn has_cell(&self, id: ContentId, cell: &Cell) -> bool {
         self.cells(id).contains_key(cell)
     }
@@ -81,7 +104,7 @@ impl Contents {
             let mut present = Clusters::new();
             let values = cells.range((field, Value::MIN)..=(field, Value::MAX));
             values.for_each(|(_, holders)| self.sets.add_to(*holders, &mut present));
-            return among - present;
+            return among - present - self.unknown(id);
         };
         match cells.get(&(field, value)) {
             Some(holders) if self.sets.overlaps(*holders, among) => &*self.sets.clusters(*holders) & among,
@@ -102,6 +125,10 @@ impl Contents {
         for item in self.cells(from).diff(self.cells(to)) {
             self.add_difference(&item, changes.entry(field_of(&item)).or_default());
         }
+        let unknown = self.unknown(from) | self.unknown(to);
+        if !unknown.is_empty() {
+            changes.values_mut().for_each(|clusters| *clusters -= &unknown);
+        }
         changes
     }
 
@@ -112,7 +139,7 @@ impl Contents {
         }
         let [first, second] = [first, second].map(|id| &self.all[&id]);
         // A new cluster needs no comparison with a whole content.
-        let among = among - (&*first.clusters.0 ^ &*second.clusters.0);
+        let among = among - (&*first.clusters.0 ^ &*second.clusters.0) - &*first.unknown.0 - &*second.unknown.0;
         if among.is_disjoint(&first.clusters.0) {
             return among;
         }

@@ -5,19 +5,12 @@ use serde::{Deserialize, Serialize};
 use super::clusters::Clusters;
 use super::column::Column;
 use super::content::ContentId;
-use super::release::Number;
+use super::release::{Number, Version};
 use super::stopwatch::Stopwatch;
 use crate::policy::Stage;
 
-/// An application's position among those of the hub. It survives a rename.
+/// Names an application. It survives a rename, and is never used again.
 pub type AppId = usize;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Version {
-    /// `None` for content that the cluster brought along, from another stage or from before a restore.
-    pub release: Option<Number>,
-    pub content: ContentId,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Verdict {
@@ -46,6 +39,13 @@ pub enum Flag {
     FoundDamage,
     /// The application has failed here, with this content or the one before, and has not worked since.
     Broken,
+    /// Its failure may still be a slow start, so it has until its deadline instead of `crashGrace`. The caller keeps this and the
+    /// next two up to date.
+    Patient,
+    /// Its failure needs no `crashGrace`, because nothing will change it.
+    Final,
+    /// No other application can be the cause of its failure.
+    OwnFault,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,7 +109,7 @@ impl Deployments {
 
     /// Each version that some of the clusters run, with those clusters.
     pub(crate) fn versions_of(&self, clusters: &Clusters) -> impl Iterator<Item = (Version, Clusters)> {
-        self.runs.iter().map(move |(version, own)| (*version, own & clusters)).filter(|(_, own)| !own.is_empty())
+        self.runs.split(clusters).map(|(version, own)| (*version, own))
     }
 
     /// Each cluster's last accepted version among those that have worked. A cluster without one has the empty content.

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::application::Application;
-use super::clusters::{Clusters, Shared};
+use super::applications::Applications;
+use super::clusters::{Clusters, Shared, Union};
 use super::column::Column;
+use super::deployments::Verdict;
 use crate::policy::{Grouping, Selector};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,7 +17,7 @@ pub struct Hub {
     /// The caller keeps it up to date.
     pub sites: Column<Site>,
     pub labels: Labels,
-    pub applications: Vec<Application>,
+    pub applications: Applications,
     /// The hub has been restored, and nobody has run `hub resume`.
     pub awaits_resume: bool,
 }
@@ -26,9 +28,6 @@ pub enum Site {
     /// Its spoke has joined, and does not only observe.
     Managed,
     Online,
-    Suspended,
-    Frozen,
-    OutsideWindow,
 }
 
 /// The meaning that Git's head gives to the selectors and groupings of all stored policies.
@@ -50,6 +49,18 @@ impl Labels {
 }
 
 impl Hub {
+    /// The application's places in which one of its dependencies does not work.
+    #[must_use]
+    pub fn lacking_dependency(&self, app: &Application) -> Clusters {
+        let dependencies =
+            app.header.needs.iter().filter_map(|id| self.applications.find(*id)).filter(|other| other.id != app.id);
+        let down = dependencies.map(|other| {
+            let own = &other.deployments;
+            other.beside(&(own.with_verdict(Verdict::Starting) | own.with_verdict(Verdict::Failing)), app)
+        });
+        down.union()
+    }
+
     /// The application that has this name in Git's head, or had it last.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<&Application> {

@@ -5,7 +5,7 @@ use imbl::ordset::DiffItem;
 use serde::{Deserialize, Serialize};
 
 use super::clusters::{Cluster, Clusters, Union};
-use super::content::{Cell, Cells, ContentId, Contents, Field, Value, receivers};
+use super::content::{Cell, ContentId, Contents, Field, Rendering, Value, receivers};
 
 /// A value of a field, or its absence.
 pub type Change = (Field, Option<Value>);
@@ -57,12 +57,13 @@ impl Proof {
     }
 
     /// Call it before `contents` gets the cells for the clusters in `scope`.
-    pub(crate) fn note_absences(&mut self, contents: &Contents, scope: &Clusters, cells: &Cells) {
+    pub(crate) fn note_absences(&mut self, contents: &Contents, scope: &Clusters, rendering: &Rendering) {
+        let (scope, cells) = (&(scope - &rendering.unknown), &rendering.cells);
         let users = (contents.users() | receivers(cells)) & scope;
-        if !std::mem::replace(&mut self.has_content, true) {
+        if !scope.is_empty() && !std::mem::replace(&mut self.has_content, true) {
             self.universal = cells.keys().map(|(field, _)| *field).collect();
         }
-        for field in self.universal.clone() {
+        for field in self.universal.clone().into_iter().filter(|field| !rendering.leaves(*field)) {
             let values = cells.range((field, Value::MIN)..=(field, Value::MAX)).map(|(_, clusters)| &*clusters.0);
             if !values.clone().any(|clusters| users.is_subset(clusters)) && !users.is_subset(&values.union()) {
                 self.universal.remove(&field);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::clusters::Shared;
 use super::column::Column;
 use super::content::{ContentId, Field};
+
 use crate::policy::{Declaration, Stage};
 
 /// Counts the releases of one application.
@@ -22,6 +23,13 @@ pub struct Release {
     /// No other release has this id. The content is rendered again for a cluster that enters a stage.
     pub content: ContentId,
     pub marks: Marks,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Version {
+    /// `None` for content that the cluster brought along, from another stage or from before a restore.
+    pub release: Option<Number>,
+    pub content: ContentId,
 }
 
 /// The part of a release that can change.
@@ -99,10 +107,24 @@ pub enum Cause {
 }
 
 impl Release {
+    #[must_use]
+    pub fn version(&self) -> Version {
+        Version { release: Some(self.number), content: self.content }
+    }
+
     /// Whether it is not withdrawn from the stage.
     #[must_use]
     pub fn is_open(&self, stage: Stage) -> bool {
         self.marks.stages.get(stage).is_none_or(|mark| mark.standing == Standing::Open)
+    }
+
+    /// Whether the stage before has passed it, or it needs none.
+    #[must_use]
+    pub fn has_arrived(&self, stage: Stage) -> bool {
+        self.declaration.first_wave(stage).is_some_and(|index| {
+            let previous = self.declaration.previous(index).filter(|_| !self.marks.stages[stage].is_hotfix);
+            previous.is_none_or(|previous| self.marks.waves[previous].progress == Progress::Passed)
+        })
     }
 
     /// Whether it has passed the last wave of the stage.

@@ -29,12 +29,13 @@ impl Count {
 
 impl Stopwatch {
     /// Those of the clusters whose count has reached `secs`.
-    pub(crate) fn reached(&self, secs: Secs, now: Secs, among: Clusters) -> Clusters {
+    #[must_use]
+    pub fn reached(&self, secs: Secs, now: Secs, among: Clusters) -> Clusters {
         if secs == 0 || among.is_empty() { among } else { among & self.select(|count| count.secs(now) >= secs) }
     }
 
     /// Runs the counts of these clusters, and stops all others. A count also stops at `longest_secs`.
-    pub(crate) fn run(&mut self, counting: &Clusters, now: Secs, longest_secs: Secs) {
+    pub fn run(&mut self, counting: &Clusters, now: Secs, longest_secs: Secs) {
         let before = self.clone();
         let unstarted = counting - before.all();
         for (count, clusters) in before.iter().chain([(&Count::Stopped(0), &unstarted)]) {
@@ -51,7 +52,8 @@ impl Stopwatch {
     }
 
     /// The next time at which a running count reaches `secs`.
-    pub(crate) fn next_at(&self, secs: Secs, now: Secs) -> Option<Secs> {
+    #[must_use]
+    pub fn next_at(&self, secs: Secs, now: Secs) -> Option<Secs> {
         self.iter().find_map(|(count, _)| match count {
             Count::Running(since) if since + secs > now => Some(since + secs),
             _ => None,

@@ -3,12 +3,20 @@
 use super::turn::Turn;
 use super::{doubt, holds, stops};
 use crate::facts::{Application, Clusters};
+use crate::obstacles::Obstacle;
+
+/// The clusters that `cover` adds to those of `take`.
+const COVER_CLUSTERS_MAX: u64 = 20;
 
 /// The clusters that the wave could use, and that the release changes since the last one that the wave has passed and kept.
 pub(crate) fn changed(turn: Turn<'_>) -> Clusters {
     let candidates = turn.candidates();
     match turn.older().find(|older| older.has_passed() && !stops::is_withdrawn(*older)) {
-        Some(older) => &candidates - turn.app().contents.alike(older.content(), turn.content(), candidates.clone()),
+        Some(older) => {
+            // A cluster that could get neither release has nothing to prove.
+            let unfit = turn.kept_by(Obstacle::Unfit, &(&candidates & turn.app().unknown(older.content())));
+            &candidates - turn.app().contents.alike(older.content(), turn.content(), candidates.clone()) - unfit
+        }
         None => candidates,
     }
 }
@@ -30,7 +38,8 @@ pub(crate) fn choose(turn: Turn<'_>) -> Clusters {
         chosen |= (&preferred - &chosen).iter().take(missing as usize).collect::<Clusters>();
         let counted = &chosen & &changed;
         let kinds = turn.scene.hub.labels.groups(sample.cover.as_ref());
-        chosen.extend(kinds.filter(|kind| kind.is_disjoint(&counted)).filter_map(|kind| (kind & &preferred).min()));
+        let lacking = kinds.filter(|kind| kind.is_disjoint(&counted)).filter_map(|kind| (kind & &preferred).min());
+        chosen.extend(lacking.take((take + COVER_CLUSTERS_MAX).saturating_sub(counted.len()) as usize));
     }
     chosen
 }

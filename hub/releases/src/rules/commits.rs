@@ -1,24 +1,23 @@
 //! Rule 1: every change is a release.
+//!
+//! For a new head, the caller first [`declare`]s each application, [`place`]s its clusters, and adds a [`release`] if
+//! the head changes what any of them would get. It then [`settle`]s them all.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::memory;
 use super::turn::{Moment, Scene};
-use super::{memory, owners};
 use crate::facts::{
-    Application, Branch, Cell, Cells, Changes, Clusters, Column, Commit, Hub, Labels, Marks, Release, Shared,
-    StageMark, WaveMark,
+    AppId, Application, Branch, Changes, Clusters, Column, Commit, ContentId, Hub, Labels, Marks, Release, Rendering,
+    Shared, StageMark, WaveMark,
 };
 use crate::obstacles::NoObstacles;
-use crate::policy::{Declaration, Grouping, Selector};
+use crate::policy::{Declaration, Grouping, Selector, Stage};
 
-/// Git's head, with the hub's renderings of it.
+/// The heads of all sources.
 pub trait Head {
-    fn commit(&self) -> Commit;
-
-    fn declarations(&self) -> &[Arc<Declaration>];
-
-    /// Whether the commit is the head or one of its ancestors.
+    /// Whether the commit is its source's head, or an ancestor of that.
     fn includes(&self, commit: Commit) -> bool;
 
     /// The declared clusters that match.
@@ -27,44 +26,96 @@ pub trait Head {
     /// The clusters with each value of the labels.
     fn group(&self, grouping: &Grouping) -> Vec<Clusters>;
 
-    /// At least the clusters for which the head renders the application differently than that commit did.
-    fn changed_since(&self, name: &str, commit: Commit) -> Clusters;
-
-    /// The application at a commit, for these clusters with today's labels. It is empty if the commit lacks the name.
-    fn render(&self, name: &str, commit: Commit, clusters: &Clusters) -> Cells;
-
     /// Tests lower it, so that short histories forget something.
     fn remembered(&self) -> usize {
         memory::REMEMBERED
     }
 }
 
-/// Takes a new head, or a new rendering of the same files.
-pub fn push(hub: &mut Hub, head: &impl Head) {
-    owners::identify(hub, head.declarations());
+/// Gives an application its declaration from Git's head, and adds it if it is new.
+pub fn declare(hub: &mut Hub, id: AppId, declaration: Arc<Declaration>) -> &mut Application {
+    let app = hub.applications.entry(id);
+    if app.header.declaration != declaration {
+        app.header_mut().declaration = declaration;
+    }
+    app
+}
+
+/// Holds the application, or frees it.
+pub fn set_defect(app: &mut Application, has_defect: bool) {
+    if app.has_defect() != has_defect {
+        app.header_mut().has_defect = has_defect;
+    }
+}
+
+/// Drops an application that runs nowhere, or whose bundles have gone to others.
+pub fn remove(hub: &mut Hub, id: AppId) {
+    hub.applications.remove(id);
+    for app in hub.applications.iter_mut() {
+        app.deployments.unseen_beside.retain(|other| *other != id);
+    }
+}
+
+/// Puts the clusters into their stages. Those whose stage changes are new there, so `render` gives each existing release
+/// for them.
+pub fn place(app: &mut Application, stages: Column<Stage>, render: impl Fn(&Release, &Clusters) -> Rendering) {
+    let moved = app.deployments.stage.difference(&stages).all();
+    if !moved.is_empty() {
+        let before = app.clone();
+        app.deployments.stage = stages;
+        let changed = app.rerender(&moved, |release| render(release, &moved));
+        app.note_values(&before, changed);
+    }
+}
+
+/// Adds a release that is like the newest one outside `scope`. Returns its content.
+pub fn release(app: &mut Application, commit: Commit, scope: &Clusters, rendering: &Rendering) -> ContentId {
+    let before = app.clone();
+    let declaration = Arc::clone(&app.header.declaration);
+    let content = app.add_content();
+    let changed = app.render(content, scope, rendering);
+    let marks = Marks {
+        branch: Branch::Included,
+        waves: vec![WaveMark::default(); declaration.waves.len()],
+        stages: vec![StageMark::default(); declaration.stage_count()],
+    };
+    let number = app.releases.next_number();
+    app.releases.push(Arc::new(Release { number, commit, declaration, content, marks }));
+    app.note_values(&before, changed);
+    content
+}
+
+/// Supplies content that was unknown for the clusters in `scope`.
+pub fn fill(app: &mut Application, content: ContentId, scope: &Clusters, rendering: &Rendering) {
+    let before = app.clone();
+    let changed = app.render(content, scope, rendering);
+    app.note_values(&before, changed);
+    mark_reverts(app);
+}
+
+/// Follows the heads' labels and dependencies. The `changed` applications also forget old releases, and learn which are
+/// reverted.
+pub fn settle(hub: &mut Hub, head: &impl Head, changed: &[AppId]) {
     hub.labels = resolve_labels(hub, head);
-    for app in &mut hub.applications {
-        if !app.has_defect() {
-            let before = app.clone();
-            let moved = place(app, &hub.labels);
-            let mut cells = Vec::new();
-            if !moved.is_empty() {
-                cells = app.rerender(&moved, |release| head.render(&release.declaration.name, release.commit, &moved));
-            }
-            cells.extend(release(app, moved, head));
-            app.note_values(&before, cells);
+    for id in hub.applications.ids() {
+        let needs = needs(hub, id);
+        if needs != hub.applications[id].header.needs {
+            hub.applications[id].header_mut().needs = needs;
         }
+    }
+    for id in changed {
+        let app = &mut hub.applications[*id];
         for release in app.releases.clone().iter() {
             set_branch(app, release, if head.includes(release.commit) { Branch::Included } else { Branch::Removed });
         }
     }
-    for id in 0..hub.applications.len() {
-        let mut next = hub.applications[id].clone();
+    for id in changed {
+        let mut next = hub.applications[*id].clone();
         // What is needed depends on the facts alone.
         let moment = Moment { now: 0, obstacles: &NoObstacles };
-        memory::forget(&Scene::new(hub, &hub.applications[id], moment), &mut next, head.remembered());
+        memory::forget(&Scene::new(hub, &hub.applications[*id], moment), &mut next, head.remembered());
         mark_reverts(&mut next);
-        hub.applications[id] = next;
+        hub.applications[*id] = next;
     }
 }
 
@@ -83,56 +134,41 @@ fn resolve_labels(hub: &Hub, head: &impl Head) -> Labels {
     Labels { selected: Arc::new(selected), groups: groups.collect() }
 }
 
-/// Returns the clusters whose stage has changed. They are new there, and the existing releases must be rendered for them.
-fn place(app: &mut Application, labels: &Labels) -> Clusters {
-    let mut stages = Column::default();
-    for wave in app.header.declaration.waves.iter().rev() {
-        stages.assign(wave.stage, labels.select(&wave.selector));
+fn needs(hub: &Hub, id: AppId) -> BTreeSet<AppId> {
+    let mut found = BTreeSet::new();
+    let mut pending = vec![id];
+    while let Some(next) = pending.pop() {
+        let dependencies = hub.applications[next].header.declaration.dependencies.iter();
+        let local = dependencies.filter(|dependency| dependency.sites.is_none());
+        let ids = local.filter_map(|dependency| Some(hub.named(&dependency.name)?.id));
+        pending.extend(ids.filter(|id| found.insert(*id)));
     }
-    let mut difference = app.deployments.stage.clone();
-    difference.toggle(&stages);
-    app.deployments.stage = stages;
-    difference.all()
-}
-
-/// Returns the cells that differ from the release before.
-fn release(app: &mut Application, moved: Clusters, head: &impl Head) -> Vec<Cell> {
-    let declaration = Arc::clone(&app.header.declaration);
-    let scope = match app.releases.last() {
-        Some(newest) => moved | head.changed_since(&declaration.name, newest.commit),
-        None => app.deployments.stage.all(),
-    };
-    let cells = head.render(&declaration.name, head.commit(), &(app.deployments.stage.all() & &scope));
-    let (content, changed) = app.add_content(&scope, &cells);
-    if changed.is_empty() && app.live().last().is_some_and(|newest| head.includes(newest.commit)) {
-        return changed;
-    }
-    let marks = Marks {
-        branch: Branch::Included,
-        waves: vec![WaveMark::default(); declaration.waves.len()],
-        stages: vec![StageMark::default(); declaration.stage_count()],
-    };
-    let number = app.releases.next_number();
-    app.releases.push(Arc::new(Release { number, commit: head.commit(), declaration, content, marks }));
-    changed
+    found
 }
 
 /// A release is reverted if the newest one sets a field back to a value that it had before that release.
 fn mark_reverts(app: &mut Application) {
     let Some(newest) = app.releases.last().map(|release| release.content) else { return };
     // For each field, the clusters in which no release so far has the newest value.
-    let mut unprecedented: Option<Changes> = None;
+    let mut unprecedented = Changes::new();
+    // The clusters for which no release so far is known. `None` means all.
+    let mut unseen: Option<Clusters> = None;
     for release in app.releases.clone().iter() {
         let mut changes = app.contents.changes(release.content, newest);
+        let unknown = app.unknown(release.content);
         let mut is_set_back = false;
-        if let Some(earlier) = &mut unprecedented {
+        if let Some(unseen) = &unseen {
             for (field, clusters) in &mut changes {
-                let novel = earlier.remove(field).unwrap_or_default();
+                let novel = unprecedented.get(field).map_or_else(|| unseen.clone(), |novel| novel | unseen);
                 is_set_back |= !clusters.is_subset(&novel);
                 *clusters &= novel;
             }
         }
-        unprecedented = Some(changes);
+        for (field, novel) in unprecedented.iter().filter(|(_, novel)| !novel.is_disjoint(unknown)) {
+            *changes.entry(*field).or_default() |= novel & unknown;
+        }
+        unprecedented = changes;
+        unseen = Some(unseen.map_or_else(|| unknown.clone(), |unseen| unseen & unknown));
         if is_set_back && release.marks.branch == Branch::Included {
             set_branch(app, release, Branch::Reverted);
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::turn::Turn;
-use crate::facts::{Application, Branch, Clusters, Commit, Release, Site, Union, Verdict};
+use crate::facts::{Application, Branch, Clusters, Commit, Release, Site, Union, Verdict, places};
 use crate::policy::Dependency;
 
 /// Those of the clusters that wait for a dependency.
@@ -15,11 +15,15 @@ fn waiting_for(turn: Turn<'_>, dependency: &Dependency, among: &Clusters) -> Clu
     let hub = turn.scene.hub;
     let Some(other) = hub.named(&dependency.name) else { return Clusters::new() };
     let subject = among & hub.labels.select(&dependency.selector);
+    let theirs = other.deployments.stage.select(|stage| dependency.stage.is_none_or(|named| named == *stage));
+    if dependency.sites.is_none() {
+        let ready = ready(turn, dependency, other, &places::within(&theirs, &places::clusters_of(&subject)));
+        return &subject - places::within(&subject, &places::clusters_of(&ready));
+    }
     let sites = hub.labels.groups(dependency.sites.as_ref()).filter(|site| !site.is_disjoint(&subject));
-    let places = (sites.clone().union() & turn.scene.sites(Site::Managed)) | &subject;
-    let behind = &places - ready(turn, dependency, other, &places);
-    let managed_behind = &behind & turn.scene.sites(Site::Managed);
-    (sites.filter(|site| !site.is_disjoint(&managed_behind)).union() | behind) & &subject
+    let needed = sites.clone().union() & turn.scene.sites(Site::Managed) & theirs;
+    let behind = &needed - ready(turn, dependency, other, &needed);
+    sites.filter(|site| !site.is_disjoint(&behind)).union() & &subject
 }
 
 fn ready(turn: Turn<'_>, dependency: &Dependency, other: &Application, among: &Clusters) -> Clusters {

@@ -13,7 +13,8 @@ pub(crate) fn in_earlier_waves(turn: Turn<'_>) -> Option<Cluster> {
         return None;
     }
     let stage = turn.wave().stage;
-    turn.earlier().take_while(|earlier| earlier.wave().stage + 1 >= stage).find_map(|earlier| {
+    let stages = [Some(&stage), turn.release.declaration.upstream.get(&stage)];
+    turn.earlier().take_while(|earlier| stages.contains(&Some(&earlier.wave().stage))).find_map(|earlier| {
         let members = earlier.members();
         let counting = if earlier.wave().stage == stage { members.clone() } else { earlier.arrived_in(&members) };
         // Replacing a release does not clear its name.

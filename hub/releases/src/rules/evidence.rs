@@ -83,7 +83,8 @@ fn has_any_gate(turn: Turn<'_>) -> bool {
     !turn.stage().is_expedited && turn.earlier().chain([turn]).any(|turn| turn.wave().has_metric_gate)
 }
 
-fn gated(turn: Turn<'_>, among: Clusters) -> Clusters {
+/// Those of the clusters that a metric gate of this wave judges, or one of an earlier wave.
+pub(crate) fn gated(turn: Turn<'_>, among: Clusters) -> Clusters {
     match has_any_gate(turn) {
         false => Clusters::new(),
         true if turn.wave().has_metric_gate => among,

@@ -2,7 +2,7 @@
 
 use super::turn::{Scene, Turn};
 use super::{dependencies, doubt, evidence, recovery, stops};
-use crate::facts::{Application, Branch, Cluster, Clusters, Site, Standing, Union, Verdict};
+use crate::facts::{Application, Branch, Cluster, Clusters, Site, Standing, Union, Verdict, places};
 use crate::obstacles::Obstacle;
 use crate::policy::Offline;
 
@@ -92,9 +92,9 @@ fn of_absence(turn: Turn<'_>, among: Clusters, reachable: &Clusters) -> Holds {
     }
     holds.add(Hold::Offline, |free| free - reachable);
     holds.add(Hold::Recovery, |free| recovery::held(scene.hub, scene.app, free));
-    holds.add(Hold::Suspended, |free| free & scene.sites(Site::Suspended));
+    holds.add(Hold::Suspended, |free| scene.moment.obstacles.suspended(scene.app, free));
     if !turn.stage().passes_freezes {
-        holds.add(Hold::Frozen, |free| free & scene.sites(Site::Frozen));
+        holds.add(Hold::Frozen, |free| scene.moment.obstacles.frozen(scene.app, free));
     }
     holds.add_obstacle(turn, Obstacle::Unfit);
     holds
@@ -130,8 +130,9 @@ pub(crate) fn of_clusters(turn: Turn<'_>, among: Clusters) -> Holds {
     holds.add_obstacle(turn, Obstacle::Refused);
     holds.add_obstacle(turn, Obstacle::Preparing);
     holds.add(Hold::Dependency, |free| dependencies::waiting(turn, free));
-    if turn.wave().has_windows && !turn.stage().is_expedited {
-        holds.add(Hold::Window, |free| free & turn.scene.sites(Site::OutsideWindow));
+    if !turn.stage().is_expedited {
+        let obstacles = turn.scene.moment.obstacles;
+        holds.add(Hold::Window, |free| obstacles.outside_window(turn.app(), (turn.release, turn.index), free));
     }
     holds.add(Hold::Slot, |free| Slots::of(turn).refused(free));
     holds
@@ -184,7 +185,7 @@ impl Slots {
         let limit = amount.map(|amount| amount.of(|| members.len()).max(1));
         let taken = turn.deployments().with_verdict(Verdict::Starting) & &members & turn.scene.sites(Site::Online);
         let others = turn.scene.hub.applications.iter().filter(|other| other.id != turn.app().id);
-        let busy_sites = others.map(|other| rivals(turn, other)).union();
+        let busy_sites = places::clusters_of(&others.map(|other| rivals(turn, other)).union());
         Self { limit, members, taken, busy_sites }
     }
 
@@ -198,7 +199,7 @@ impl Slots {
     }
 
     pub(crate) fn refused(&self, among: &Clusters) -> Clusters {
-        let busy = among & &self.busy_sites;
+        let busy = places::within(among, &self.busy_sites);
         match self.limit {
             Some(limit) if self.taken.len() > limit => among.clone(),
             Some(limit) if self.taken.len() == limit => busy | (among - &self.taken),

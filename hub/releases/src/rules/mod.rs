@@ -1,8 +1,9 @@
-//! The rules of `tests/model/rules.md`. A module uses only those above it in this table.
+//! The rules of `tests/model/rules.md`. Rule 9 takes the content itself, and is in `hub-delivery`.
+//!
+//! A module uses only those above it in this table.
 //!
 //! | Module | Rule |
 //! |---|---|
-//! | [`owners`] | 9: names and owners come from Git's head |
 //! | `recovery` | 10: the clusters that wait after a restore |
 //! | `suspects` | 8: what belongs together is declared; who can be the cause of a failure |
 //! | `turn` | One release at one of its waves, which is what the following rules are about |
@@ -26,7 +27,7 @@ pub(crate) mod doubt;
 pub(crate) mod evidence;
 pub mod holds;
 pub mod memory;
-pub mod owners;
+
 pub(crate) mod pipeline;
 pub(crate) mod recovery;
 pub mod restore;

@@ -19,8 +19,8 @@ pub(crate) fn next_step(scene: &Scene<'_>) -> Option<(Number, usize, WaveMark)> 
 pub(crate) fn is_overtaken(turn: Turn<'_>) -> bool {
     turn.app().releases.since(turn.release.number + 1).iter().rev().any(|newer| {
         let policy = &newer.declaration;
-        let first_of_stage = || policy.waves.iter().position(|wave| wave.stage == turn.wave().stage);
-        let index = policy.position_of(turn.wave()).or_else(first_of_stage);
+
+        let index = policy.position_of(turn.wave()).or_else(|| policy.first_wave(turn.wave().stage));
         index.is_some_and(|index| newer.marks.waves[index].progress != Progress::Waiting)
     })
 }
@@ -40,8 +40,11 @@ pub(crate) fn passing_hold(turn: Turn<'_>) -> Option<Hold> {
         return Some(Hold::Wave((members & &changed).min().or(changed.min())));
     }
     let stage = turn.wave().stage;
-    if stage + 1 < turn.release.marks.stages.len() && turn.scene.in_stage(stage).is_empty() {
+    if turn.release.declaration.has_stage_after(stage) && turn.scene.in_stage(stage).is_empty() {
         return Some(Hold::EmptyStage);
+    }
+    if turn.release.declaration.has_stage_after(stage) && turn.app().header.paused.contains(&stage) {
+        return Some(Hold::Paused);
     }
     doubt::in_earlier_waves(turn).or_else(|| doubt::for_working_clusters(turn)).map(Hold::Doubt)
 }

@@ -5,7 +5,7 @@ use crate::facts::{Application, Clusters, Hub};
 /// Frees the clusters that are seen to run Git's head.
 pub(crate) fn confirm(app: &mut Application, online: &Clusters) {
     let seen = app.deployments.unconfirmed.get(&()) & online;
-    if let Some(newest) = app.releases.last()
+    if let Some(newest) = app.live().last()
         && !seen.is_empty()
         && !app.has_defect()
     {

@@ -1,35 +1,33 @@
 //! Rule 10: a restore adopts, and asks.
 
-use std::sync::Arc;
+use crate::facts::{Application, Clusters, ContentId, Rendering, Version};
 
-use super::commits::{self, Head};
-use super::owners;
-use crate::facts::{Cells, Clusters, Deployments, Hub, Site, Version};
-use crate::policy::Declaration;
-
-/// One application as the spokes run it.
-pub struct Found {
-    pub declaration: Arc<Declaration>,
-    /// The clusters that have it, even if it is empty there.
-    pub clusters: Clusters,
-    pub cells: Cells,
+/// Makes the releases so far history, so that Git's head becomes a new one.
+pub fn end_history(app: &mut Application) {
+    app.header_mut().first_release = app.releases.next_number();
 }
 
-/// Turns a backup into a running hub. Each cluster keeps what it runs, and Git's head becomes a new release.
-pub fn restore(hub: &mut Hub, found: &[Found], head: &impl Head) {
-    hub.awaits_resume = true;
-    for app in &mut hub.applications {
-        app.header_mut().first_release = app.releases.next_number();
+/// Forgets what is known about the clusters, and lets those that are `running` something start afresh with it.
+/// The `unconfirmed` ones wait until that is Git's head, or a person frees them.
+pub fn adopt(
+    app: &mut Application,
+    clusters: &Clusters,
+    (running, rendering): (&Clusters, &Rendering),
+    unconfirmed: &Clusters,
+) -> ContentId {
+    let before = app.clone();
+    app.deployments.end_trials(clusters);
+    app.deployments.forget_history(clusters);
+    app.deployments.unconfirmed.clear(clusters);
+    app.deployments.unconfirmed.add((), unconfirmed);
+    if running.is_empty() {
+        return ContentId::default();
     }
-    for Found { declaration, clusters, cells } in found {
-        let id = owners::declare(hub, declaration);
-        let app = &mut hub.applications[id];
-        let before = app.clone();
-        let (content, changed) = app.add_content(clusters, cells);
-        app.note_values(&before, changed);
-        app.deployments = Deployments::default();
-        app.deployments.start_trials(Version { release: None, content }, clusters);
-        app.deployments.unconfirmed.add((), hub.sites.get(&Site::Managed));
-    }
-    commits::push(hub, head);
+    // Spokes report one by one, and share one content.
+    let adopted = app.versions().find(|version| version.release.is_none() && version.content != ContentId::default());
+    let content = adopted.map_or_else(|| app.add_content(), |version| version.content);
+    let changed = app.render(content, running, rendering);
+    app.note_values(&before, changed);
+    app.deployments.start_trials(Version { release: None, content }, running);
+    content
 }

@@ -30,7 +30,7 @@ fn touches(turn: Turn<'_>, stop: &Stop, suspects: &Column<Field>) -> bool {
 /// Whether Git has reverted all that a person stopped, for this stage and the later ones, and has not put it back.
 fn is_free_of(turn: Turn<'_>, stop: &Stop, base: Option<Number>) -> bool {
     let app = turn.app();
-    let clusters = app.deployments.stage.select(|stage| *stage >= stop.stage);
+    let clusters = concerned(app, stop);
     let mut values = app.contents.added_cells(content_of(app, base), app.releases[stop.release].content);
     first_revert(app, stop, base).is_some_and(|number| number <= turn.release.number)
         && values.all(|(field, value)| app.contents.holders(turn.content(), field, Some(value), &clusters).is_empty())
@@ -39,12 +39,17 @@ fn is_free_of(turn: Turn<'_>, stop: &Stop, base: Option<Number>) -> bool {
 /// The first release that has none of the changes that a person stopped.
 pub(crate) fn first_revert(app: &Application, stop: &Stop, base: Option<Number>) -> Option<Number> {
     let before = content_of(app, base);
-    let clusters = app.deployments.stage.select(|stage| *stage >= stop.stage);
+    let clusters = concerned(app, stop);
     let mut undone = app.contents.changes(before, app.releases[stop.release].content);
     undone.values_mut().for_each(|changed| *changed &= &clusters);
     let mut since = app.releases.since(stop.release + 1).iter();
     let revert = since.find(|release| !overlap(undone.iter(), &app.contents.changes(before, release.content)));
     revert.map(|release| release.number)
+}
+
+/// The clusters of the stop's stage, and of the later ones.
+fn concerned(app: &Application, stop: &Stop) -> Clusters {
+    app.deployments.stage.select(|stage| app.header.declaration.is_from(stop.stage, *stage))
 }
 
 fn content_of(app: &Application, release: Option<Number>) -> ContentId {

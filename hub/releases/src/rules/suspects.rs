@@ -8,7 +8,7 @@
 //! | `web` | `web` | `web` |
 //! | both | both | neither |
 
-use crate::facts::{AppId, Application, Clusters, Flag, Hub, Union, Verdict};
+use crate::facts::{Application, Clusters, Flag, Hub, Union, Verdict};
 
 /// Where one application is a suspect.
 #[derive(Debug)]
@@ -26,14 +26,16 @@ impl Suspicion {
         let mut blamed = Clusters::new();
         for broken in exposed(hub, app).filter(|other| !other.deployments.with_flag(Flag::Broken).is_empty()) {
             let mut alone = broken.deployments.with_verdict(Verdict::Failing).clone();
-            for (id, clusters) in suspects(hub, broken) {
-                if id == app.id {
-                    in_doubt |= &clusters;
-                    alone &= clusters;
+            let mut suspected = Clusters::new();
+            for (suspect, clusters) in suspects(hub, broken) {
+                if suspect.id == app.id {
+                    suspected = clusters;
                 } else {
-                    alone -= clusters;
+                    alone -= suspect.beside(&clusters, broken);
                 }
             }
+            let alone = broken.beside(&alone, app) & &suspected;
+            in_doubt |= suspected;
             if broken.id == app.id {
                 blamed |= alone;
             } else if broken.header.needs.contains(&app.id) {
@@ -59,26 +61,29 @@ pub(crate) fn exposed<'a>(hub: &'a Hub, app: &'a Application) -> impl Iterator<I
 /// The clusters in which a dependent of the application is broken.
 pub(crate) fn damage(hub: &Hub, app: &Application) -> Clusters {
     let dependents = hub.applications.iter().filter(|other| other.header.needs.contains(&app.id));
-    dependents.map(|other| other.deployments.with_flag(Flag::Broken)).union()
+    dependents.map(|other| other.beside(other.deployments.with_flag(Flag::Broken), app)).union()
 }
 
 /// A running trial is a suspect, and so is a dependency that does not work. Without those, a release that has passed in the
 /// cluster is one until it has finished its stage.
-fn suspects(hub: &Hub, broken: &Application) -> Vec<(AppId, Clusters)> {
+fn suspects<'a>(hub: &'a Hub, broken: &Application) -> Vec<(&'a Application, Clusters)> {
+    let damaged = broken.deployments.with_flag(Flag::Broken);
     let mut found = Vec::new();
     let mut explained = Clusters::new();
     for app in hub.applications.iter().filter(|app| can_break(app, broken)) {
         let own = &app.deployments;
-        let present = broken.deployments.with_flag(Flag::Broken) & own.runs.all() & own.stage.all();
+        let possible =
+            if app.id == broken.id { damaged.clone() } else { damaged - broken.deployments.with_flag(Flag::OwnFault) };
+        let present = broken.beside(&possible, app) & own.runs.all() & own.stage.all();
         let mut settled = (&present & own.with_flag(Flag::Passed)) - own.unseen_beside.get(&broken.id);
         if broken.header.needs.contains(&app.id) {
             settled &= own.with_verdict(Verdict::Passing);
         }
         let running = present - &settled;
-        explained |= &running;
-        found.push((app.id, running, settled & unfinished(app)));
+        explained |= app.beside(&running, broken);
+        found.push((app, running, settled & unfinished(app)));
     }
-    found.into_iter().map(|(id, running, recent)| (id, running | (recent - &explained))).collect()
+    found.into_iter().map(|(app, running, recent)| (app, running | (recent - broken.beside(&explained, app)))).collect()
 }
 
 /// The clusters whose release has not finished their stage, and nor has a newer one.

@@ -25,7 +25,7 @@ pub(crate) fn targets(scene: &Scene<'_>) -> Vec<Targets> {
     let mut reachable = scene.app.deployments.stage.all() & scene.sites(Site::Online);
     let mut all = forward(scene, reachable.clone());
     all.iter().flat_map(|targets| &targets.versions).for_each(|(_, clusters)| reachable -= clusters);
-    all.extend(back(scene, &(reachable - scene.sites(Site::Suspended))));
+    all.extend(back(scene, &(&reachable - scene.moment.obstacles.suspended(scene.app, &reachable))));
     all.sort_by_key(|targets| (targets.direction, Reverse(targets.release), targets.wave));
     all
 }

@@ -21,15 +21,18 @@ pub(crate) fn judge(scene: &Scene<'_>, next: &mut Application) {
         let clean = evidence::on_course(turn, &working);
         let soaked = evidence::soaked(turn, clean.clone());
         let passing = &soaked - own.with_flag(Flag::Passed);
-        let convicted = own.blame.reached(turn.wave().grace_secs, scene.moment.now, blamed.clone());
+        let convicted =
+            own.blame.reached(turn.wave().grace_secs, scene.moment.now, &blamed - own.with_flag(Flag::Patient))
+                | (&blamed & own.with_flag(Flag::Final));
 
         let interrupted = &clusters - (&working - scene.in_doubt());
         next.deployments.soak.clear(&interrupted);
         next.deployments.measured.clear(&interrupted);
         next.deployments.blame.clear(&(&clusters - blamed));
         for (id, _) in own.unseen_beside.iter() {
-            let neighbour = &scene.hub.applications[*id].deployments;
-            next.deployments.unseen_beside.remove(id, &(&working & neighbour.with_verdict(Verdict::Passing)));
+            let neighbour = &scene.hub.applications[*id];
+            let seen = neighbour.beside(neighbour.deployments.with_verdict(Verdict::Passing), scene.app);
+            next.deployments.unseen_beside.remove(id, &(seen & &working));
         }
         // Content that a cluster brought along is a way back at once.
         let worked = if version.release.is_none() { &clean } else { &passing };

@@ -115,7 +115,7 @@ impl<'a> Turn<'a> {
     }
 
     pub(crate) fn version(self) -> Version {
-        Version { release: Some(self.release.number), content: self.content() }
+        self.release.version()
     }
 
     pub(crate) fn has_begun(self) -> bool {
@@ -211,7 +211,7 @@ impl<'a> Turn<'a> {
     }
 
     fn previous(self) -> Option<Self> {
-        let previous = Self { index: self.index.checked_sub(1)?, ..self };
+        let previous = Self { index: self.release.declaration.previous(self.index)?, ..self };
         (previous.wave().stage == self.wave().stage || !self.stage().is_hotfix).then_some(previous)
     }
 

@@ -6,15 +6,13 @@
 pub mod scale;
 mod terms;
 
-use std::rc::Rc;
-
-use hub_releases::facts::{Clusters, Flag, Site};
-use hub_releases::rules::{commits, owners, restore};
+use hub_releases::facts::{Clusters, Column, Deployments, Flag, Site};
+use hub_releases::rules::{commits, restore};
 use hub_releases::{Moment, commands, reports, rows};
 
 use crate::guarantees::Seen;
 use crate::rules::{App, Hub};
-use crate::terms::{Cluster, Command, Commit, Content, Declaration, Move, RENDERING, Stage, Value};
+use crate::terms::{Cluster, Command, Content, Move, Stage};
 use terms::{Git, Sites, clusters};
 
 /// Names the first difference from the model.
@@ -24,7 +22,7 @@ pub type Agreement = Result<(), &'static str>;
 pub struct Engine {
     leader: hub_releases::Hub,
     replica: hub_releases::Hub,
-    git: Git,
+
     sites: Sites,
     now_secs: u64,
     wake_at: Option<u64>,
@@ -36,31 +34,57 @@ fn require(is_same: bool, otherwise: &'static str) -> Agreement {
 }
 
 impl Engine {
-    pub fn push(&mut self, head: &Rc<Commit>, renderer: Value, remembered: usize) {
-        self.git.remembered = remembered;
-        self.git.push(head, renderer);
-        commits::push(&mut self.leader, &self.git);
+    /// `model` has taken the head already. It says which application is which, and which have changed, as `hub-delivery` does.
+    pub fn push(&mut self, model: &Hub) {
+        for expected in &model.apps {
+            let app = commits::declare(&mut self.leader, expected.id, terms::declaration(&expected.declaration));
+            commits::set_defect(app, expected.has_defect);
+            if expected.has_defect {
+                continue;
+            }
+            let render = |number: usize, among: &Clusters| {
+                terms::rendering(
+                    among.iter().map(|cluster| (cluster, expected.releases[number].contents[cluster as usize])),
+                )
+            };
+            let mut stages = Column::default();
+            for (cluster, deployment) in expected.deployments.iter().enumerate() {
+                deployment.stage.into_iter().for_each(|stage| stages.add(stage, &clusters([cluster])));
+            }
+            commits::place(app, stages, |release, moved| render(release.number, moved));
+            if let Some(release) = expected.releases.get(app.releases.next_number()) {
+                let all = clusters(0..model.sites.len());
+                commits::release(app, release.commit as u64, &all, &render(release.number, &all));
+            }
+        }
+        let ids = self.leader.applications.ids();
+        commits::settle(&mut self.leader, &Git(model), &ids);
     }
 
-    /// `model` has been restored already, with the same arguments.
-    pub fn restore(&mut self, backup: &Self, model: &Hub, reported: &[(Rc<Declaration>, Vec<Option<Content>>)]) {
+    /// `model` has been restored already. Each application comes with what its spokes have reported.
+    pub fn restore<'a>(
+        &mut self,
+        backup: &Self,
+        model: &Hub,
+        reported: impl Iterator<Item = (usize, &'a [Option<Content>])>,
+    ) {
         self.leader = backup.leader.clone();
         self.replica = backup.replica.clone();
         self.see_sites(model);
-        self.git.push(&model.head, model.renderer);
-        let found = reported.iter().map(|(declaration, contents)| {
+        self.leader.applications.iter_mut().for_each(restore::end_history);
+        let managed = self.leader.sites.get(&Site::Managed).clone();
+        for (id, contents) in reported {
             let running = (0..).zip(contents).filter_map(|(cluster, content)| Some((cluster, (*content)?)));
-            restore::Found {
-                declaration: terms::declaration(declaration),
-                clusters: running.clone().map(|(cluster, _)| cluster).collect(),
-                cells: terms::cells(running),
-            }
-        });
-        restore::restore(&mut self.leader, &Vec::from_iter(found), &self.git);
+            let app = commits::declare(&mut self.leader, id, terms::declaration(&model.apps[id].declaration));
+            let clusters = running.clone().map(|(cluster, _)| cluster).collect();
+            app.deployments = Deployments::default();
+            restore::adopt(app, &clusters, (&clusters, &terms::rendering(running)), &managed);
+        }
+        self.push(model);
     }
 
     pub fn replace(&mut self, cluster: Cluster) {
-        reports::replaced(&mut self.leader, &clusters([cluster]));
+        self.leader.applications.iter_mut().for_each(|app| reports::emptied(app, &clusters([cluster])));
     }
 
     pub fn command(&mut self, id: usize, stage: Stage, command: Command) {
@@ -81,7 +105,8 @@ impl Engine {
         require(self.leader.applications.len() == model.apps.len(), "the engine has other applications")?;
         self.see_sites(model);
         self.see_reports(seen);
-        let has_news = std::mem::replace(&mut self.sites.0, model.sites.clone()) != model.sites;
+        let has_news = self.sites.all != model.sites;
+        self.sites = Sites::of(model);
         let is_due = self.replicate()? || has_news || self.wake_at.is_some_and(|at| at <= self.now_secs);
         let mut planned = Vec::new();
         if is_due {
@@ -108,9 +133,7 @@ impl Engine {
         };
         self.leader.sites.set(Site::Managed, having(|site| site.is_managed));
         self.leader.sites.set(Site::Online, having(|site| site.is_online));
-        self.leader.sites.set(Site::Suspended, having(|site| site.is_suspended));
-        self.leader.sites.set(Site::Frozen, having(|site| site.is_frozen));
-        self.leader.sites.set(Site::OutsideWindow, having(|site| !site.is_window_open));
+
         self.leader.awaits_resume = model.awaits_resume;
     }
 
@@ -186,9 +209,6 @@ impl Engine {
             let hold = waiting.map(|waiting| (terms::hold(waiting.hold), waiting.wave));
             require(hold == model.explain(expected.id, cluster), "the engine gives another hold")?;
         }
-        let mut objects = 0..RENDERING;
-        let is_same = objects
-            .all(|field| owners::may_delete(&self.leader, app, field as u64) == model.may_delete(expected, field));
-        require(is_same, "the engine deletes other objects")
+        Ok(())
     }
 }

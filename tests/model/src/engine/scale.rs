@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_releases::facts::{Cell, Cells, Clusters, Flag, Shared, Site, Verdict};
+use hub_releases::facts::{Cell, Clusters, Column, Flag, Rendering, Shared, Site, Verdict};
 use hub_releases::obstacles::NoObstacles;
 use hub_releases::policy::{Amount, Declaration, Grouping, Sample, Selector, Wave};
 use hub_releases::rules::commits::{self, Head};
@@ -61,7 +61,7 @@ impl Fleet {
         ];
         let declarations = (0..applications).map(|number| {
             let name = format!("app{number}");
-            Arc::new(Declaration { name, objects: [number].into(), waves: waves.clone(), ..Declaration::default() })
+            Arc::new(Declaration { name, waves: waves.clone(), ..Declaration::default() })
         });
         let git = Git {
             commit: 0,
@@ -98,7 +98,7 @@ impl Fleet {
         let mut cost = Cost::default();
         let began = Instant::now();
         self.git.commit += 1;
-        commits::push(&mut self.leader, &self.git);
+        self.git.publish(&mut self.leader);
         cost.push = began.elapsed();
         loop {
             self.report();
@@ -131,7 +131,7 @@ impl Fleet {
 
     fn report(&mut self) {
         let batch = self.git.clusters.len().div_ceil(100) as usize;
-        for app in &mut self.leader.applications {
+        for app in self.leader.applications.iter_mut() {
             let started = app.deployments.verdict.get(&Verdict::Starting).iter().take(batch).collect();
             reports::verdict(app, &started, Verdict::Passing);
         }
@@ -152,14 +152,6 @@ fn digest(number: u64) -> u64 {
 }
 
 impl Head for Git {
-    fn commit(&self) -> u64 {
-        self.commit
-    }
-
-    fn declarations(&self) -> &[Arc<Declaration>] {
-        &self.declarations
-    }
-
     fn includes(&self, _: u64) -> bool {
         true
     }
@@ -172,12 +164,23 @@ impl Head for Git {
     fn group(&self, _: &Grouping) -> Vec<Clusters> {
         Vec::new()
     }
+}
 
-    fn changed_since(&self, _: &str, commit: u64) -> Clusters {
-        if self.images.last() > Some(&commit) { self.clusters.clone() } else { Clusters::new() }
+impl Git {
+    fn publish(&self, hub: &mut Hub) {
+        for (id, declaration) in self.declarations.iter().enumerate() {
+            let app = commits::declare(hub, id, Arc::clone(declaration));
+            let mut stages = Column::default();
+            stages.set(0, self.clusters.clone());
+            commits::place(app, stages, |release, moved| self.render(release.commit, moved));
+            if self.images.last() == Some(&self.commit) {
+                commits::release(app, self.commit, &self.clusters, &self.render(self.commit, &self.clusters));
+            }
+        }
+        commits::settle(hub, self, &hub.applications.ids());
     }
 
-    fn render(&self, _: &str, commit: u64, clusters: &Clusters) -> Cells {
+    fn render(&self, commit: u64, clusters: &Clusters) -> Rendering {
         let mut variables: BTreeMap<Cell, Clusters> = BTreeMap::new();
         for cluster in clusters {
             variables.entry((1, (cluster % REGIONS).into())).or_default().insert(cluster);
@@ -187,6 +190,7 @@ impl Head for Git {
         let image = (0, self.images.partition_point(|changed| *changed <= commit) as u64);
         let common = (3..3 + CONSTANT_FIELDS).map(|field| (field, 0)).chain([image]).map(|cell| (cell, all.clone()));
         let cells = common.chain(variables.into_iter().map(|(cell, own)| (cell, own.into())));
-        cells.map(|((field, value), clusters)| ((digest(field), digest(value)), clusters)).collect()
+        let cells = cells.map(|((field, value), clusters)| ((digest(field), digest(value)), clusters));
+        Rendering { cells: cells.collect(), ..Rendering::default() }
     }
 }

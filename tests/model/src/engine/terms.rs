@@ -5,13 +5,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hub_releases::commands::Command;
-use hub_releases::facts::{Application, Cell, Cells, Clusters, Metrics, Verdict, Version};
+use hub_releases::facts::{Application, Cell, Clusters, Metrics, Release, Rendering, Verdict, Version};
 use hub_releases::obstacles::{Direction, Obstacle, Obstacles};
 use hub_releases::policy::{Amount, Declaration, Dependency, Grouping, Offline, OnFailure, Sample, Selector, Wave};
 use hub_releases::rules::commits::Head;
 use hub_releases::rules::holds::Hold;
 
-use crate::terms::{self, Cluster, Commit, Content, Label, Value, matches};
+use crate::rules::Hub;
+use crate::terms::{self, Cluster, Content, Label, matches};
 
 pub(super) fn clusters(all: impl IntoIterator<Item = Cluster>) -> Clusters {
     all.into_iter().map(|cluster| cluster as u32).collect()
@@ -30,27 +31,30 @@ fn grouping(labels: &[Label]) -> Option<Grouping> {
     (!labels.is_empty()).then(|| Grouping(text(labels)))
 }
 
-pub(super) fn cells(contents: impl IntoIterator<Item = (u32, Content)>) -> Cells {
+pub(super) fn rendering(contents: impl IntoIterator<Item = (u32, Content)>) -> Rendering {
     let mut cells: BTreeMap<Cell, Clusters> = BTreeMap::new();
     for (cluster, content) in contents {
         for (field, value) in (0..).zip(content).filter(|(_, value)| *value != 0) {
             cells.entry((field, value.into())).or_default().insert(cluster);
         }
     }
-    cells.into_iter().map(|(cell, clusters)| (cell, clusters.into())).collect()
+    Rendering {
+        cells: cells.into_iter().map(|(cell, clusters)| (cell, clusters.into())).collect(),
+        ..Rendering::default()
+    }
 }
 
 pub(super) fn declaration(declaration: &terms::Declaration) -> Arc<Declaration> {
     let dependencies = declaration.dependencies.iter().map(|dependency| Dependency {
         name: dependency.name.clone(),
+        stage: None,
         selector: Selector(text(&dependency.selector)),
         until_current: dependency.until_current,
         sites: grouping(&dependency.sites),
     });
     Arc::new(Declaration {
         name: declaration.name.clone(),
-        replaces: declaration.replaces.clone(),
-        objects: declaration.settings.iter().map(|setting| setting.field as u64).collect(),
+        upstream: declaration.waves.iter().filter_map(|wave| Some((wave.stage, wave.stage.checked_sub(1)?))).collect(),
         waves: declaration.waves.iter().map(wave).collect(),
         dependencies: dependencies.collect(),
         watches_all: declaration.watches_all,
@@ -69,7 +73,7 @@ fn wave(wave: &terms::Wave) -> Wave {
         max_concurrent: wave.max_concurrent.map(amount),
         budget: amount(wave.budget),
         has_metric_gate: wave.has_metric_gate,
-        has_windows: wave.has_windows,
+
         on_failure: match wave.on_failure {
             terms::OnFailure::Pause => OnFailure::Pause,
             terms::OnFailure::RollBack => OnFailure::RollBack,
@@ -99,7 +103,23 @@ fn obstacle(obstacle: Obstacle) -> terms::Obstacle {
 
 /// The sites of the model.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sites(pub(super) Vec<terms::Site>);
+pub(super) struct Sites {
+    pub(super) all: Vec<terms::Site>,
+    /// The policy of each release, by application.
+    policies: Vec<Vec<Rc<terms::Declaration>>>,
+}
+
+impl Sites {
+    pub(super) fn of(model: &Hub) -> Self {
+        let policies =
+            model.apps.iter().map(|app| app.releases.iter().map(|one| Rc::clone(&one.declaration)).collect());
+        Self { all: model.sites.clone(), policies: policies.collect() }
+    }
+
+    fn having(&self, among: &Clusters, has: impl Fn(&terms::Site) -> bool) -> Clusters {
+        among.iter().filter(|cluster| has(&self.all[*cluster as usize])).collect()
+    }
+}
 
 impl Obstacles for Sites {
     fn find(
@@ -111,7 +131,20 @@ impl Obstacles for Sites {
     ) -> Clusters {
         let Some(number) = version.release else { return Clusters::new() };
         let commit = app.releases[number].commit as usize;
-        among.iter().filter(|cluster| self.0[*cluster as usize].obstacle_to(commit) == Some(obstacle(kind))).collect()
+        self.having(among, |site| site.obstacle_to(commit) == Some(obstacle(kind)))
+    }
+
+    fn suspended(&self, _: &Application, among: &Clusters) -> Clusters {
+        self.having(among, |site| site.is_suspended)
+    }
+
+    fn frozen(&self, _: &Application, among: &Clusters) -> Clusters {
+        self.having(among, |site| site.is_frozen)
+    }
+
+    fn outside_window(&self, app: &Application, (release, wave): (&Release, usize), among: &Clusters) -> Clusters {
+        let has_windows = self.policies[app.id][release.number].waves[wave].has_windows;
+        self.having(among, |site| has_windows && !site.is_window_open)
     }
 }
 
@@ -174,41 +207,19 @@ pub(super) fn hold(hold: Hold) -> terms::Hold {
     }
 }
 
-/// Every commit so far, of which the last is the head.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Git {
-    commits: BTreeMap<u64, Rc<Commit>>,
-    head: Rc<Commit>,
-    declarations: Vec<Arc<Declaration>>,
-    renderer: Value,
-    pub(super) remembered: usize,
-}
+/// The head that the model has.
+pub(super) struct Git<'a>(pub(super) &'a Hub);
 
-impl Git {
-    pub(super) fn push(&mut self, head: &Rc<Commit>, renderer: Value) {
-        self.commits.insert(head.number as u64, Rc::clone(head));
-        self.head = Rc::clone(head);
-        self.declarations = head.applications.iter().map(|application| declaration(application)).collect();
-        self.renderer = renderer;
-    }
-
+impl Git<'_> {
     fn matching(&self, selector: &[Label]) -> Clusters {
-        let declared = self.head.labels.iter().enumerate().filter(|(_, labels)| !labels.is_empty());
+        let declared = self.0.head.labels.iter().enumerate().filter(|(_, labels)| !labels.is_empty());
         clusters(declared.filter(|(_, labels)| matches(selector, labels)).map(|(cluster, _)| cluster))
     }
 }
 
-impl Head for Git {
-    fn commit(&self) -> u64 {
-        self.head.number as u64
-    }
-
-    fn declarations(&self) -> &[Arc<Declaration>] {
-        &self.declarations
-    }
-
+impl Head for Git<'_> {
     fn includes(&self, commit: u64) -> bool {
-        commit == self.commit() || self.head.ancestors.contains(&(commit as usize))
+        commit == self.0.head.number as u64 || self.0.head.ancestors.contains(&(commit as usize))
     }
 
     fn select(&self, selector: &Selector) -> Clusters {
@@ -220,18 +231,6 @@ impl Head for Git {
     }
 
     fn remembered(&self) -> usize {
-        self.remembered
-    }
-
-    fn changed_since(&self, _: &str, _: u64) -> Clusters {
-        clusters(0..self.head.labels.len())
-    }
-
-    fn render(&self, name: &str, commit: u64, clusters: &Clusters) -> Cells {
-        let Some(declaration) = self.commits[&commit].applications.iter().find(|one| one.name == name) else {
-            return Cells::new();
-        };
-        let render = |cluster: u32| (cluster, declaration.render(&self.head.labels[cluster as usize], self.renderer));
-        cells(clusters.iter().map(render))
+        self.0.remembered
     }
 }

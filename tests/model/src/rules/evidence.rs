@@ -23,6 +23,9 @@ impl Turn<'_> {
         if is_empty && self.wave().stage + 1 < self.release.stages.len() && self.hub.follows(Rule::EmptyStages) {
             return Some(Hold::EmptyStage);
         }
+        if self.app.paused.contains(&self.wave().stage) && self.wave().stage + 1 < self.release.stages.len() {
+            return Some(Hold::Paused);
+        }
         self.earlier_doubt().or_else(|| self.own_doubt(false)).map(Hold::Doubt)
     }
 

@@ -136,11 +136,19 @@ impl Hub {
     }
 
     /// Turns a backup into a running hub. Each spoke reports its content, and the declaration that it came from.
-    pub fn restore(&mut self, head: Rc<Commit>, renderer: Value, reported: &[(Rc<Declaration>, Vec<Option<Content>>)]) {
+    /// Returns the applications of those reports.
+    pub fn restore(
+        &mut self,
+        head: Rc<Commit>,
+        renderer: Value,
+        reported: &[(Rc<Declaration>, Vec<Option<Content>>)],
+    ) -> Vec<usize> {
         self.awaits_resume = true;
         self.apps.iter_mut().for_each(|app| app.first_release = app.releases.len());
+        let mut ids = Vec::new();
         for (declaration, contents) in reported {
             let id = self.declare(declaration);
+            ids.push(id);
             for (cluster, content) in contents.iter().enumerate() {
                 let is_unconfirmed = self.follows(Rule::Restores) && self.sites[cluster].is_managed;
                 let deployment = &mut self.apps[id].deployments[cluster];
@@ -148,6 +156,7 @@ impl Hub {
             }
         }
         self.push(head, renderer);
+        ids
     }
 
     pub(super) fn confirm_adopted(&mut self) {

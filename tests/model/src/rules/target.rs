@@ -220,8 +220,12 @@ impl Turn<'_> {
         let shares_site = |place: Cluster| {
             dependency.sites.iter().any(|site| labels[cluster].contains(site) && labels[place].contains(site))
         };
-        let mut places = (0..labels.len())
-            .filter(|place| *place == cluster || self.hub.sites[*place].is_managed && shares_site(*place));
+        let mut places = (0..labels.len()).filter(|place| match dependency.sites.is_empty() {
+            true => *place == cluster,
+            false => {
+                self.hub.sites[*place].is_managed && shares_site(*place) && other.deployments[*place].stage.is_some()
+            }
+        });
         matches(&dependency.selector, &labels[cluster]) && self.hub.follows(Rule::Dependencies) && places.any(is_behind)
     }
 }

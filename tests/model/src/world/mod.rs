@@ -101,8 +101,8 @@ impl World {
     }
 
     fn deliver(&mut self, head: Rc<Commit>) {
-        self.engine.iter_mut().for_each(|engine| engine.push(&head, self.renderer, self.hub.remembered));
         self.hub.push(head, self.renderer);
+        self.engine.iter_mut().for_each(|engine| engine.push(&self.hub));
         self.decide();
     }
 
@@ -160,9 +160,9 @@ impl World {
             |id: usize| self.workloads[id].iter().map(|workload| workload.content).collect::<Vec<Option<Content>>>();
         let reported: Vec<_> = lost.apps.iter().map(|app| (Rc::clone(&app.declaration), running(app.id))).collect();
         self.hub.sites = self.sites();
-        self.hub.restore(head, self.renderer, &reported);
+        let ids = self.hub.restore(head, self.renderer, &reported);
         if let (Some(engine), Some(backup)) = (&mut self.engine, &backup.engine) {
-            engine.restore(backup, &self.hub, &reported);
+            engine.restore(backup, &self.hub, ids.into_iter().zip(reported.iter().map(|(_, contents)| &contents[..])));
         }
         self.decide();
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Cell, Cells, Content, ContentId, Contents, rows};
+use super::{Cell, Cells, Content, ContentId, Contents, Rendering, rows};
 use crate::facts::clusters::{Clusters, Shared, Union};
 use crate::facts::holders::{Chooser, Holders};
 
@@ -31,23 +31,23 @@ impl Contents {
     }
 
     /// Gives the clusters in `scope` these cells, in one content. Returns the cells whose holders have changed.
-    pub(crate) fn rewrite(&mut self, id: ContentId, scope: &Clusters, cells: &Cells) -> Vec<Cell> {
-        self.all.entry(id).or_default().rewrite(&mut Chooser::new(&mut self.sets, scope), scope, cells)
+    pub(crate) fn rewrite(&mut self, id: ContentId, scope: &Clusters, rendering: &Rendering) -> Vec<Cell> {
+        self.all.entry(id).or_default().rewrite(&mut Chooser::new(&mut self.sets, scope), scope, rendering)
     }
 
     /// Like [`Self::rewrite`] for several contents. All others can become wrong for the clusters in `scope`.
-    pub(crate) fn rewrite_all(&mut self, scope: &Clusters, renderings: &BTreeMap<ContentId, Cells>) -> Vec<Cell> {
-        let wishes = renderings.iter().flat_map(|(id, cells)| {
+    pub(crate) fn rewrite_all(&mut self, scope: &Clusters, renderings: &BTreeMap<ContentId, Rendering>) -> Vec<Cell> {
+        let wishes = renderings.iter().flat_map(|(id, rendering)| {
             self.all[id].cells.iter().filter_map(|(cell, holders)| match holders {
                 Holders::One(_) => None,
-                Holders::Many(set) => Some((*set, cells.get(cell))),
+                Holders::Many(set) => Some((*set, rendering.cells.get(cell))),
             })
         });
         self.sets.follow_majority(scope, wishes);
         let mut chooser = Chooser::new(&mut self.sets, scope);
         let changed = renderings
             .iter()
-            .flat_map(|(id, cells)| self.all.entry(*id).or_default().rewrite(&mut chooser, scope, cells));
+            .flat_map(|(id, rendering)| self.all.entry(*id).or_default().rewrite(&mut chooser, scope, rendering));
         changed.collect()
     }
 
@@ -63,9 +63,12 @@ impl Contents {
 }
 
 impl Content {
-    fn rewrite<'a>(&mut self, chooser: &mut Chooser<'a>, scope: &Clusters, cells: &'a Cells) -> Vec<Cell> {
+    fn rewrite<'a>(&mut self, chooser: &mut Chooser<'a>, scope: &Clusters, rendering: &'a Rendering) -> Vec<Cell> {
+        let cells = &rendering.cells;
         let before = self.cells.clone();
-        let lost = before.iter().filter(|(cell, holders)| chooser.is_affected(**holders) && !cells.contains_key(cell));
+        let lost = before.iter().filter(|(cell, holders)| {
+            !rendering.leaves(cell.0) && chooser.is_affected(**holders) && !cells.contains_key(cell)
+        });
         let lost = Vec::from_iter(lost.map(|(cell, holders)| (cell, Some(*holders), None)));
         let given = cells.iter().map(|(cell, wanted)| (cell, before.get(cell).copied(), Some(wanted)));
         let mut changed = Vec::new();
@@ -76,9 +79,11 @@ impl Content {
                 changed.push(*cell);
             }
         }
-        let clusters = (&*self.clusters.0 - scope) | (receivers(cells) & scope);
-        if clusters != *self.clusters.0 {
-            self.clusters = clusters.into();
+        for (set, new) in [(&mut self.clusters, receivers(cells)), (&mut self.unknown, rendering.unknown.clone())] {
+            let all = (&*set.0 - scope) | (new & scope);
+            if all != *set.0 {
+                *set = all.into();
+            }
         }
         changed
     }

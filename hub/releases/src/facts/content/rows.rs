@@ -17,7 +17,7 @@ pub struct ContentsRow {
 
 /// A content as its difference from its own earlier state, or from the one before it if it is new.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Difference(ContentId, ContentId, Vec<(Cell, Option<Holders>)>, Shared);
+struct Difference(ContentId, ContentId, Vec<(Cell, Option<Holders>)>, [Shared; 2]);
 
 pub(super) fn edits(from: &Content, to: &Content) -> impl Iterator<Item = (Cell, Option<Holders>)> {
     from.cells.diff(&to.cells).map(|item| match item {
@@ -34,7 +34,8 @@ impl Contents {
         let changed = neighbours.filter(|(_, (id, content))| earlier.all.get(id) != Some(content));
         let changed = changed.map(|(neighbour, (id, content))| {
             let (base, old) = earlier.all.get_key_value(id).unwrap_or(neighbour);
-            Difference(*id, *base, edits(old, content).collect(), (&*old.clusters.0 ^ &*content.clusters.0).into())
+            let toggled = [&*old.clusters.0 ^ &*content.clusters.0, &*old.unknown.0 ^ &*content.unknown.0];
+            Difference(*id, *base, edits(old, content).collect(), toggled.map(Shared::from))
         });
         let dropped = earlier.all.keys().filter(|id| !self.all.contains_key(id));
         ContentsRow { sets, changed: changed.collect(), dropped: dropped.copied().collect() }
@@ -43,11 +44,13 @@ impl Contents {
     pub(crate) fn store(&mut self, row: &ContentsRow) {
         self.sets.members.toggle(&row.sets.members);
         self.sets.next = row.sets.next;
-        for Difference(id, base, cells, Shared(toggled)) in &row.changed {
+        for Difference(id, base, cells, toggled) in &row.changed {
             let mut content = self.all[base].clone();
             cells.iter().for_each(|(cell, holders)| content.set(*cell, *holders));
-            if !toggled.is_empty() {
-                content.clusters = (&*content.clusters.0 ^ &**toggled).into();
+            for (set, Shared(toggled)) in [&mut content.clusters, &mut content.unknown].into_iter().zip(toggled) {
+                if !toggled.is_empty() {
+                    *set = (&*set.0 ^ &**toggled).into();
+                }
             }
             self.all.insert(*id, content);
         }

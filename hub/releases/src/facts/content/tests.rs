@@ -17,6 +17,10 @@ fn cells(table: &Table, scope: &Clusters) -> Cells {
     cells.into_iter().map(|(cell, clusters)| (cell, clusters.into())).collect()
 }
 
+fn known(cells: Cells) -> Rendering {
+    Rendering { cells, ..Rendering::default() }
+}
+
 fn history() -> (Contents, Vec<(ContentId, Table)>) {
     let mut contents = Contents::default();
     let mut table = vec![[0; 3]; CLUSTERS as usize];
@@ -32,7 +36,7 @@ fn history() -> (Contents, Vec<(ContentId, Table)>) {
             };
         }
         let id = contents.copy(history[history.len() - 1].0);
-        contents.rewrite(id, &scope, &cells(&table, &scope));
+        contents.rewrite(id, &scope, &known(cells(&table, &scope)));
         history.push((id, table.clone()));
     }
     (contents, history)
@@ -69,7 +73,7 @@ fn clusters_change_in_all_contents_at_once_and_rows_follow() {
                 .iter()
                 .for_each(|cluster| table[cluster as usize] = [number % 3, (u64::from(cluster) + round) % 4, 0]);
         }
-        let renderings = history.iter().skip(1).map(|(id, table)| (*id, cells(table, &scope)));
+        let renderings = history.iter().skip(1).map(|(id, table)| (*id, known(cells(table, &scope))));
         contents.rewrite_all(&scope, &renderings.collect());
         history.remove(2);
         contents.retain(&history.iter().map(|(id, _)| *id).collect());
@@ -83,7 +87,7 @@ fn clusters_change_in_all_contents_at_once_and_rows_follow() {
 fn new_cluster_changes_no_cell_that_it_shares() {
     let rendering = |clusters: &Clusters, odd: Value| {
         let shared = Shared::from(clusters.clone());
-        Cells::from_iter((0..100).map(|field| ((field, if field == 0 { odd } else { 1 }), shared.clone())))
+        known((0..100).map(|field| ((field, if field == 0 { odd } else { 1 }), shared.clone())).collect())
     };
     let mut contents = Contents::default();
     let id = contents.copy(ContentId::default());
@@ -99,5 +103,26 @@ fn unchanged_rendering_changes_no_cell() {
     let (mut contents, history) = history();
     let (id, table) = &history[history.len() - 1];
     let all: Clusters = (0..CLUSTERS).collect();
-    assert_eq!(contents.rewrite(*id, &all, &cells(table, &all)), []);
+    assert_eq!(contents.rewrite(*id, &all, &known(cells(table, &all))), []);
+}
+
+#[test]
+fn unknown_content_is_like_no_other_and_has_no_change() {
+    let (mut contents, history) = history();
+    let (id, _) = history[history.len() - 1];
+    let (copy, scope) = (contents.copy(id), Clusters::from_iter(0..100));
+    contents.rewrite(copy, &scope, &Rendering { unknown: scope.clone(), ..Rendering::default() });
+    assert_eq!(contents.alike(id, copy, (0..CLUSTERS).collect()), (100..CLUSTERS).collect());
+    assert!(contents.changes(id, copy).values().all(Clusters::is_empty));
+    assert!(contents.holders(copy, 0, None, &scope).is_empty());
+}
+
+#[test]
+fn fields_that_a_rendering_leaves_out_stay() {
+    let (mut contents, history) = history();
+    let (id, table) = &history[history.len() - 1];
+    let all: Clusters = (0..CLUSTERS).collect();
+    let mut cells = cells(table, &all);
+    cells.retain(|(field, _), _| *field != 2);
+    assert_eq!(contents.rewrite(*id, &all, &Rendering { cells, unchanged: vec![2..=2], ..Rendering::default() }), []);
 }
