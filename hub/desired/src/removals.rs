@@ -27,6 +27,7 @@ pub use guard::{BundleGuard, Limit, UnapprovedMove, fleet_allowance};
 pub use identities::{Crd, Identities};
 pub use namespace_changes::namespace_changes;
 pub use skipped::SkippedReleases;
+pub use successors::series;
 
 use crate::source::catalog::Guard;
 

@@ -6,6 +6,7 @@
 //! **Invariant:** nothing here changes its result. Each replica converts for itself, at the first entry of a later release,
 //! and may do so again whenever it replays its log. `tests/compat` compares the replay with the digests of each release.
 
+mod facts;
 mod feature;
 mod history;
 mod limits;
@@ -16,6 +17,7 @@ use std::io::{self, Read, Write};
 
 use hub_core::history::Record;
 use hub_core::state::Fleet;
+use hub_delivery::Delivery;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -76,6 +78,14 @@ impl OldFleet {
             return Ok(Replayed::Refused);
         }
         history::derive(&before, &entry, &self.0).map(|record| transcode(&record)).transpose().map(Replayed::Applied)
+    }
+
+    /// The bundles of this state, for the new release engine. It depends on nothing else, and changes no entry.
+    #[must_use]
+    pub fn delivery(&self) -> Delivery {
+        let mut last = self.0.clone();
+        last.raise_to_last_level();
+        facts::convert(&last)
     }
 
     /// The same state for this release, at the same revision.

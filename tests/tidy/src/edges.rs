@@ -8,13 +8,14 @@ use serde_json::Value as Json;
 
 use crate::tree;
 
-/// From the bottom: the sizes of sweeps; shared types; I/O-free logic and transports; the hub's state and local files; the migration;
+/// From the bottom: the sizes of sweeps; shared types; I/O-free logic and transports; deliveries; the hub's state and local files; the migration;
 /// the hub's views and I/O adapters; the web listener; binaries.
 const LAYERS: &[&[&str]] = &[
     &["tests-sweep"],
     &["proto-model", "proto-yaml"],
     &["proto-install", "proto-sops"],
     &["hub-desired", "hub-http", "hub-releases", "proto-dial", "proto-os", "proto-wire", "spoke-core"],
+    &["hub-delivery"],
     &["hub-core", "hub-credentials", "hub-store"],
     &[MIGRATION],
     &[
@@ -54,6 +55,7 @@ pub const PURE: &[&str] = &[
     "proto-yaml",
     "hub-desired",
     "hub-releases",
+    "hub-delivery",
     "hub-core",
     MIGRATION,
     "hub-views",

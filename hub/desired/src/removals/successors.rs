@@ -40,7 +40,8 @@ pub(super) fn is_generated(id: &Identity) -> bool {
 }
 
 /// What all versions of an object have in common.
-fn series(id: &Identity) -> Option<(&GroupKind, &str, String)> {
+#[must_use]
+pub fn series(id: &Identity) -> Option<(&GroupKind, &str, String)> {
     if !id.kind.is("", "ConfigMap") && !id.kind.is("", "Secret") && !is_job(id) {
         return None;
     }

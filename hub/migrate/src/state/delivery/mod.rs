@@ -65,13 +65,13 @@ pub(crate) struct Delivery {
     lost: OrdMap<Pair, Option<Digest>>,
 }
 
-pub(super) struct DeliveryView<'a> {
+pub(crate) struct DeliveryView<'a> {
     pub(super) delivery: &'a Delivery,
-    pub(super) header: &'a Header,
+    pub(crate) header: &'a Header,
     pub(super) membership: &'a Membership,
     pub(super) sources: &'a Sources,
     pub(super) holds: &'a HubHolds,
-    pub(super) recovery: &'a RecoveryState,
+    pub(crate) recovery: &'a RecoveryState,
 }
 
 pub(super) struct DeliveryHandler<'a> {
@@ -106,7 +106,7 @@ impl Delivery {
         &self.pairs
     }
 
-    pub(super) fn lost(&self) -> &OrdMap<Pair, Option<Digest>> {
+    pub(crate) fn lost(&self) -> &OrdMap<Pair, Option<Digest>> {
         &self.lost
     }
 

@@ -57,7 +57,7 @@ impl Fleet {
         }
     }
 
-    pub(super) fn delivery_view(&self) -> DeliveryView<'_> {
+    pub(crate) fn delivery_view(&self) -> DeliveryView<'_> {
         DeliveryView {
             delivery: &self.delivery,
             header: &self.header,

@@ -20,7 +20,7 @@ const FIRST_EPOCH: u64 = 1;
 
 /// Where the state stands in the log, and in time.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Header {
+pub(crate) struct Header {
     /// The fleet level that all voters support.
     level: u32,
     /// 32 hexadecimal digits.
@@ -74,7 +74,7 @@ impl Header {
         self.doubted_since
     }
 
-    pub(super) fn clock_millis(&self) -> u64 {
+    pub(crate) fn clock_millis(&self) -> u64 {
         self.clock_millis
     }
 

@@ -29,7 +29,7 @@ pub(crate) struct Recovery {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct RecoveryState {
+pub(crate) struct RecoveryState {
     /// Set from a hub recovery until an operator resumes the hub. No assignment changes in between.
     pending: Option<Recovery>,
     /// When the last backup was sent in full. From level 11.
@@ -54,7 +54,7 @@ impl RecoveryState {
         self.backup_unix_millis.take_if(|at| *at > header.at_unix_millis());
     }
 
-    pub(super) fn pending(&self) -> Option<&Recovery> {
+    pub(crate) fn pending(&self) -> Option<&Recovery> {
         self.pending.as_ref()
     }
 

@@ -26,7 +26,7 @@ const FAILURES_MAX: usize = 20;
 #[serde(deny_unknown_fields)]
 pub(crate) struct TrackRecord {
     /// The last pair that worked, for clusters whose assignment has yet to prove itself.
-    last_good: Column<PairId>,
+    pub(crate) last_good: Column<PairId>,
     /// The pairs that failed in each cluster or cut it off, oldest first.
     failed: Column<Vec<PairId>>,
     /// The pair that a site had undone when it was replaced. Its new spoke does not know that. From level 12.
@@ -81,7 +81,7 @@ impl TrackRecord {
     }
 
     /// Oldest first.
-    pub(in crate::state::delivery) fn failures_in(&self, cluster: ClusterId) -> &[PairId] {
+    pub(crate) fn failures_in(&self, cluster: ClusterId) -> &[PairId] {
         self.failed.get(&cluster).map_or(&[], Vec::as_slice)
     }
 

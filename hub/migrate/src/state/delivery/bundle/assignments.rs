@@ -16,17 +16,17 @@ pub(crate) struct Assignments {
     /// Clusters from which the bundle is being removed.
     pub(in crate::state::delivery) removing: Bits,
     /// The deletions that each cluster may perform; no entry means none.
-    pub(in crate::state::delivery) permits: OrdMap<ClusterId, Permit>,
+    pub(crate) permits: OrdMap<ClusterId, Permit>,
     /// Clusters where the current assignment transfers objects to other bundles and has not settled yet. If the new
     /// owner drops such an object in the meantime, this bundle is permitted to delete it too.
     pub(in crate::state::delivery) transferring: Bits,
     /// Clusters that reported this bundle after a hub recovery and have had no new assignment of it since.
-    pub(in crate::state::delivery) discovered: Bits,
+    pub(crate) discovered: Bits,
     /// The commit that last changed each cluster's assignment. Read it with [`Delivery::assigned_commit`](super::Delivery).
     pub(in crate::state::delivery) commits: Arc<Grouped<String>>,
     /// The clusters that the last rollback has not restored, each with the pair that it had then.
     pub(in crate::state::delivery) unrestored: Column<Option<PairId>>,
-    pub(in crate::state::delivery) frozen: Arc<Frozen>,
+    pub(crate) frozen: Arc<Frozen>,
     /// Clusters that have not carried out their approved deletions yet.
     pub(in crate::state::delivery) deleting: Bits,
     /// Read it with [`Fleet::applied_content`](crate::state::Fleet).

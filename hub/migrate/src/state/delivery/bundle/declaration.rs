@@ -18,10 +18,10 @@ pub(crate) struct Declaration {
     /// newcomer gets earlier content only from a backfill.
     pub(in crate::state::delivery) has_late_checks: bool,
     /// Its dependencies in the same cluster, as in Git.
-    pub(in crate::state::delivery) depends_on: Vec<String>,
+    pub(crate) depends_on: Vec<String>,
     /// Whether it has an explicit `replaceStuckPods: false`.
-    pub(in crate::state::delivery) keeps_stuck_pods: bool,
-    pub(in crate::state::delivery) overrides: Arc<Overrides>,
+    pub(crate) keeps_stuck_pods: bool,
+    pub(crate) overrides: Arc<Overrides>,
 }
 
 impl Declaration {

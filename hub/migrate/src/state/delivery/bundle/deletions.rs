@@ -9,15 +9,15 @@ use crate::state::{ClusterId, GuardWindow, PairId};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Deletions {
     /// The deletion guard in force.
-    pub(in crate::state::delivery) guard: Guard,
+    pub(crate) guard: Guard,
     /// Recent deletions per cluster, as (hour since 1970, object count).
-    pub(in crate::state::delivery) deleted: OrdMap<ClusterId, Vec<(u64, u64)>>,
+    pub(crate) deleted: OrdMap<ClusterId, Vec<(u64, u64)>>,
     /// Clusters from which the whole bundle was removed recently, with the hour since 1970.
-    pub(in crate::state::delivery) emptied: OrdMap<ClusterId, u64>,
+    pub(crate) emptied: OrdMap<ClusterId, u64>,
     /// Moves that the deletion guard holds.
     pub(in crate::state::delivery) held: OrdMap<ClusterId, GuardHold>,
     /// Deletions that an operator approved: the cluster and the goal that was reviewed (`None`: removal).
-    pub(in crate::state::delivery) approved: OrdMap<ClusterId, Option<PairId>>,
+    pub(crate) approved: OrdMap<ClusterId, Option<PairId>>,
 }
 
 impl Deletions {

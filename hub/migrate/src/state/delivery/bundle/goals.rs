@@ -18,17 +18,17 @@ pub(crate) struct Goals {
     /// The pair that each cluster should eventually run.
     pub(in crate::state::delivery) in_force: Column<PairId>,
     /// Whether the goal predates a hub recovery and the source has not been published again.
-    pub(in crate::state::delivery) stale: bool,
+    pub(crate) stale: bool,
     /// The guard that takes effect once every cluster is at the goal.
-    pub(in crate::state::delivery) guard: Guard,
+    pub(crate) guard: Guard,
     /// `None`: a new goal is assigned to all clusters at once.
     pub(in crate::state::delivery) policy: Option<Arc<RolloutPolicySpec>>,
     /// A newer goal that waits for the current rollout to end.
-    pub(in crate::state::delivery) queued: Option<Arc<QueuedGoal>>,
+    pub(crate) queued: Option<Arc<QueuedGoal>>,
     /// The release that an operator pinned with a rollback. The goal from Git stays queued until it is unpinned.
     pub(in crate::state::delivery) pinned: Option<(Digest, Attribution)>,
     /// Set if the bundle is part of a pipeline.
-    pub(in crate::state::delivery) stage: Option<Arc<Stage>>,
+    pub(crate) stage: Option<Arc<Stage>>,
     /// The clusters that Git puts into other stages of the pipeline, also for a stage's former name.
     pub(in crate::state::delivery) other_stages: Bits,
     pub(in crate::state::delivery) relabels: Relabels,

@@ -28,7 +28,7 @@ pub(crate) struct Past {
     pub(in crate::state::delivery) changes: Arc<GoalChanges>,
     pub(in crate::state::delivery) results: Arc<CommitResults>,
     /// Oldest first.
-    pub(in crate::state::delivery) transfers: Vector<PastTransfer>,
+    pub(crate) transfers: Vector<PastTransfer>,
     /// After a folder's rename, until a revision completes: the former bundle's last completed commit, as rendered for the
     /// clusters that have joined since. From level 12.
     pub(in crate::state::delivery) before_rename: Column<PairId>,

@@ -15,9 +15,9 @@ use crate::state::{ClusterId, Column, PairId, TrackRecord, Withdrawal};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Proofs {
     /// The goal of the last completed rollout. New clusters get it while the current rollout is in progress.
-    pub(in crate::state::delivery) proven: Column<PairId>,
+    pub(crate) proven: Column<PairId>,
     /// Clusters that were offline during that rollout and still run older content.
-    pub(in crate::state::delivery) missed: Bits,
+    pub(crate) missed: Bits,
     /// Clusters that run content from a rollout that never completed.
     pub(in crate::state::delivery) unproven: Bits,
     /// Variants of failed or aborted rollouts. A goal that contains one starts only when an operator retries it.
@@ -25,8 +25,8 @@ pub(crate) struct Proofs {
     /// The (cluster, pair) combinations of those rollouts. Any other pair for such a cluster counts as new content.
     pub(in crate::state::delivery) rejected_in: OrdSet<(ClusterId, PairId)>,
     /// Clusters that may have been rolled back in the time that a hub recovery lost.
-    pub(in crate::state::delivery) gone_back: Bits,
-    pub(in crate::state::delivery) track_record: TrackRecord,
+    pub(crate) gone_back: Bits,
+    pub(crate) track_record: TrackRecord,
     /// The last release that was withdrawn, until it is retried or another one completes.
     pub(in crate::state::delivery) withdrawal: Option<Arc<Withdrawal>>,
     /// The other bundles' parts of the commit that failed last.

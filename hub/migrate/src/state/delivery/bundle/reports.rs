@@ -21,7 +21,7 @@ pub(crate) struct Reports {
     /// Clusters by health, in the order of `Health::ALL`.
     pub(super) health: Vec<Bits>,
     /// Clusters where an object was changed outside Drover.
-    pub(super) drifted: Bits,
+    pub(crate) drifted: Bits,
     /// Clusters whose spoke reports the bundle as suspended.
     pub(super) suspended: Bits,
     /// Clusters where the bundle has been Healthy at least once.

@@ -3,7 +3,7 @@
 
 mod answers;
 mod rollback_plan;
-mod standing;
+pub(in crate::state) mod standing;
 pub(super) mod target;
 
 use std::sync::Arc;

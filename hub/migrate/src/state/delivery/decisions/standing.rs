@@ -18,13 +18,13 @@ use crate::state::rollout::State;
 use crate::state::{Bundle, ClusterId, RolloutRecord};
 
 #[derive(Default)]
-struct Standing {
-    has_completed: bool,
+pub(crate) struct Standing {
+    pub(crate) has_completed: bool,
     is_for_all: bool,
     clusters: RoaringBitmap,
     /// Whether it has passed a wave, and is not withdrawn.
-    is_offered: bool,
-    has_failed: bool,
+    pub(crate) is_offered: bool,
+    pub(crate) has_failed: bool,
 }
 
 impl Standing {
@@ -49,10 +49,10 @@ impl Standing {
     }
 }
 
-pub(super) struct Standings(BTreeMap<Digest, Standing>);
+pub(crate) struct Standings(pub(crate) BTreeMap<Digest, Standing>);
 
 impl Standings {
-    pub(super) fn of(view: &DeliveryView<'_>, bundle: &Bundle) -> Self {
+    pub(crate) fn of(view: &DeliveryView<'_>, bundle: &Bundle) -> Self {
         let position = |id: &Digest| bundle.past.revisions.iter().position(|revision| revision.id == *id);
         let mut standings: BTreeMap<Digest, Standing> = BTreeMap::new();
         let current = bundle.rollout.as_ref().map(|rollout| view.rollout_record(bundle, rollout, 0));

@@ -16,7 +16,7 @@ pub(in crate::state::delivery) mod actions;
 pub(in crate::state::delivery) mod advance;
 pub(in crate::state::delivery) mod eligibility;
 pub(in crate::state::delivery) mod lapse;
-pub(in crate::state::delivery) mod proof;
+pub(in crate::state) mod proof;
 pub(in crate::state::delivery) mod record;
 pub(in crate::state::delivery) mod relabel;
 pub(in crate::state::delivery) mod retention;

@@ -40,7 +40,7 @@ pub(crate) struct Revisions {
     completed: Vec<Digest>,
     /// The completed revisions that lack an approval of their policy, each with the clusters that it was for. From level 10.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(in crate::state::delivery) unapproved: BTreeMap<Digest, Bits>,
+    pub(crate) unapproved: BTreeMap<Digest, Bits>,
     /// Whether signed-in people approved the last rollout of new content. From level 10.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::state::delivery) is_approved_by_people: bool,

@@ -42,12 +42,12 @@ use crate::state::{Bundle, ClusterId, Column, Delivery, PairId, Past, Revision};
 #[serde(deny_unknown_fields)]
 pub(crate) struct PastTransfer {
     /// This bundle's revision that moved them.
-    pub(in crate::state::delivery) revision: Digest,
+    pub(crate) revision: Digest,
     /// If that was its first: a revision without clusters, which stands for the time before.
     pub(in crate::state::delivery) origin: Option<Digest>,
-    clusters: Bits,
+    pub(crate) clusters: Bits,
     /// Those that did not have this bundle before.
-    installed: Bits,
+    pub(crate) installed: Bits,
     other: String,
     /// The other bundle's previous assignments. It may have left Git since, so its settings are kept too.
     other_pairs: Column<PairId>,

@@ -35,7 +35,7 @@ pub(in crate::state::delivery) fn has_ended_untried(bundle: &Bundle) -> bool {
 }
 
 /// The skipped and failed clusters for which a retry starts such a rollout again. From level 11.
-pub(in crate::state::delivery) fn untried_clusters(bundle: &Bundle) -> RoaringBitmap {
+pub(crate) fn untried_clusters(bundle: &Bundle) -> RoaringBitmap {
     let last = bundle.rollout.as_deref().filter(|_| has_ended_untried(bundle));
     last.map(|last| &last.skipped.0 | &last.failed.0).unwrap_or_default()
 }

@@ -6,7 +6,7 @@ use proto_model::Digest;
 use super::{Goal, Revision};
 use crate::state::{Bundle, ClusterId, Delivery};
 
-pub(in crate::state::delivery) struct RevisionWalk<'a> {
+pub(crate) struct RevisionWalk<'a> {
     /// Oldest first.
     remaining: Vec<&'a Revision>,
     current: Option<&'a Revision>,
@@ -15,7 +15,7 @@ pub(in crate::state::delivery) struct RevisionWalk<'a> {
 
 impl Delivery {
     /// It starts before the newest revision.
-    pub(in crate::state::delivery) fn walk_revisions<'a>(&self, bundle: &'a Bundle) -> RevisionWalk<'a> {
+    pub(crate) fn walk_revisions<'a>(&self, bundle: &'a Bundle) -> RevisionWalk<'a> {
         let newest = |cluster: &ClusterId| Some((*cluster, self.newest_content(bundle, *cluster)?));
         let goal = bundle.goals.wanted().0.keys().filter_map(newest).collect();
         RevisionWalk { remaining: bundle.past.revisions.iter().collect(), current: None, goal }
@@ -23,7 +23,7 @@ impl Delivery {
 }
 
 impl<'a> RevisionWalk<'a> {
-    pub(in crate::state::delivery) fn step_back(&mut self) -> Option<&'a Revision> {
+    pub(crate) fn step_back(&mut self) -> Option<&'a Revision> {
         if let Some(later) = self.current {
             later.undo.apply(&mut self.goal);
         }
@@ -38,7 +38,7 @@ impl<'a> RevisionWalk<'a> {
     }
 
     /// A cluster's content in the current revision.
-    pub(in crate::state::delivery) fn pair(&self, cluster: ClusterId) -> Option<Pair> {
+    pub(crate) fn pair(&self, cluster: ClusterId) -> Option<Pair> {
         self.goal.get(&cluster).map(|(pair, _)| *pair).filter(|pair| !pair.is_withheld())
     }
 }

@@ -1,0 +1,118 @@
+//! What spokes are told to run under one name, and what they say about it.
+
+use hub_desired::goal::Pair;
+use hub_releases::facts::{Cluster, Column};
+use imbl::OrdMap;
+use proto_model::verdict::Verdict;
+use proto_model::{Digest, Health, Permit, Sync};
+use serde::{Deserialize, Serialize};
+
+use super::pairs::Pairs;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Entries {
+    /// As the release has it. A cluster that has a generation and no pair is removing the bundle.
+    pub released: Pairs,
+    /// The variant that a cluster gets instead, because of moved objects or renamed dependencies.
+    pub fitted: OrdMap<Cluster, Digest>,
+    /// The objects that a spoke has listed for a variant which a restored hub lacks.
+    pub listed: OrdMap<Cluster, Digest>,
+    /// A cluster without one may delete nothing.
+    pub permits: OrdMap<Cluster, Permit>,
+    /// The generation that last changed each entry. Older reports do not count.
+    pub generations: OrdMap<Cluster, u64>,
+    pub status: Column<Status>,
+}
+
+/// A property of an entry. All but the first two come from the last report on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Status {
+    Removing,
+    /// Its content has not worked since it was assigned.
+    Fresh,
+    Sync(Sync),
+    Health(Health),
+    Verdict(Verdict),
+    Installed,
+    Drifted,
+    Suspended,
+    /// Something that worked before the update is known to be broken.
+    Outage,
+    /// A hook has no retries left.
+    FailedHook,
+    /// No other bundle can be the cause of its failure.
+    OwnFault,
+    /// The spoke waits for a dependency.
+    Dependency,
+    /// The change cut the site off, so its spoke undid it.
+    CutOff,
+    /// An object that the permit keeps still exists.
+    KeptObjects,
+    /// Pods still need an obsolete object.
+    PostponedDeletions,
+    /// A hook has run that no rollback would revert.
+    UnrevertedHook,
+}
+
+impl Entries {
+    /// None yet. They begin with the head's variable tables, so that the two share the memory of those.
+    pub(crate) fn like(wanted: &Pairs) -> Self {
+        Self { released: Pairs { tables: wanted.tables.clone(), ..Pairs::default() }, ..Self::default() }
+    }
+
+    /// What the cluster is told to run.
+    #[must_use]
+    pub fn pair(&self, cluster: Cluster) -> Option<Pair> {
+        let pair = self.released.get(cluster)?;
+        Some(Pair { variant: *self.fitted.get(&cluster).unwrap_or(&pair.variant), ..pair })
+    }
+
+    #[must_use]
+    pub fn permit(&self, cluster: Cluster) -> Permit {
+        self.permits.get(&cluster).cloned().unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn has(&self, cluster: Cluster, status: Status) -> bool {
+        self.status.get(&status).contains(cluster)
+    }
+
+    /// Whether the spoke has carried out the deletions of its permit.
+    pub(crate) fn has_pruned(&self, cluster: Cluster) -> bool {
+        self.has(cluster, Status::Sync(Sync::Applied))
+            && self.has(cluster, Status::Verdict(Verdict::Passing))
+            && !self.has(cluster, Status::PostponedDeletions)
+    }
+
+    /// Call it for every change of an entry. It forgets the reports so far.
+    pub(crate) fn issue(&mut self, cluster: Cluster, permit: Permit, generation: u64) {
+        if permit == Permit::default() {
+            self.permits.remove(&cluster);
+        } else {
+            self.permits.insert(cluster, permit);
+        }
+        self.generations.insert(cluster, generation);
+        self.set_reported(cluster, &[]);
+    }
+
+    pub(crate) fn set_reported(&mut self, cluster: Cluster, reported: &[Status]) {
+        self.status.take(cluster, |status| *status > Status::Fresh && !reported.contains(status));
+        reported.iter().for_each(|status| self.status.put(status, cluster, true));
+    }
+
+    /// Tells the cluster to run this pair, or to remove the bundle.
+    pub(crate) fn assign(&mut self, cluster: Cluster, pair: Option<Pair>) {
+        self.released.put(cluster, pair);
+        self.fitted.remove(&cluster);
+        self.listed.remove(&cluster);
+        self.status.put(&Status::Fresh, cluster, pair.is_some());
+        self.status.put(&Status::Removing, cluster, pair.is_none());
+    }
+
+    pub(crate) fn forget(&mut self, cluster: Cluster) {
+        self.assign(cluster, None);
+        self.permits.remove(&cluster);
+        self.generations.remove(&cluster);
+        self.status.take(cluster, |_| true);
+    }
+}

@@ -1,0 +1,92 @@
+//! What the rules do not store about an application: its bundles, its deadlines, and who has decided what.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hub_desired::source::catalog::Amount;
+use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
+use hub_desired::waves::WaveGroup;
+use hub_releases::facts::{Number, Stopwatch};
+use hub_releases::policy::Stage;
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use super::bundle::{BundleId, Spec};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Record {
+    pub members: BTreeSet<BundleId>,
+    /// For each wave of the head's declaration, the wave and group of the policy that it stands for.
+    pub waves: Vec<WaveGroup>,
+    /// For how long each place has been trying to start.
+    pub starting: Stopwatch,
+    pub releases: OrdMap<Number, Arc<Notes>>,
+}
+
+/// One release, in the terms of Git and of people.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Notes {
+    pub commit: String,
+    pub members: BTreeMap<BundleId, Arc<Spec>>,
+    /// Like [`Record::waves`].
+    pub waves: Vec<WaveGroup>,
+    pub approvals: Vec<Approval>,
+    /// The latest other commands that named it, oldest first.
+    pub decisions: Vec<Decision>,
+}
+
+/// Who gave a command.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Actor {
+    /// As in the audit log.
+    pub name: String,
+    /// The groups of a signed-in person. `None` for a certificate or a token.
+    pub groups: Option<Vec<String>>,
+    pub reason: String,
+    pub at_unix_millis: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Approval {
+    /// Its position among the release's waves.
+    pub wave: usize,
+    pub by: Actor,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decision {
+    pub stage: Stage,
+    pub act: Act,
+    pub by: Actor,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Act {
+    Unpin,
+    Pause,
+    Resume,
+    Retry,
+    Skip,
+    Supersede,
+    Hotfix,
+    Expedite,
+    Abort,
+    RollBack,
+}
+
+impl Notes {
+    /// A member that speaks for the stage, all of whose bundles have one policy.
+    #[must_use]
+    pub fn of_stage(&self, stage: Stage) -> Option<&Spec> {
+        let members = self.members.values().filter(|spec| spec.stage() == stage);
+        members.min_by_key(|spec| !spec.is_declared).map(Arc::as_ref)
+    }
+}
+
+/// A wave of a policy. The one after the last has the clusters that match none.
+#[must_use]
+pub fn wave_of(policy: &RolloutPolicySpec, index: u32) -> Cow<'_, Wave> {
+    let last = || Cow::Owned(Wave { max_concurrent: Amount::Percent(25), ..Wave::default() });
+    policy.waves.get(index as usize).map_or_else(last, Cow::Borrowed)
+}

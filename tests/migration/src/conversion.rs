@@ -1,0 +1,96 @@
+//! Compares a converted state with the old one. It reads that from the stored form, without the code of the conversion.
+
+use std::collections::BTreeMap;
+
+use hub_delivery::{Delivery, Row};
+use hub_desired::goal::{Bits, Pair};
+use hub_migrate::OldFleet;
+use hub_releases::facts::{Cluster, places};
+use proto_model::Permit;
+use serde::Deserialize;
+
+/// By the name of the bundle and the cluster: the pair, the permit and the generation.
+type Entries = BTreeMap<(String, Cluster), (Option<Pair>, Permit, u64)>;
+
+#[derive(Deserialize)]
+struct StoredFleet {
+    bundles: BTreeMap<String, StoredBundle>,
+    pairs: StoredPairs,
+}
+
+#[derive(Deserialize)]
+struct StoredPairs {
+    by_number: BTreeMap<u32, Pair>,
+}
+
+#[derive(Deserialize)]
+struct StoredBundle {
+    assigned: BTreeMap<Cluster, u32>,
+    removing: Bits,
+    permits: BTreeMap<Cluster, Permit>,
+    /// The generations of the entries without a report, and of those with one.
+    unseen: BTreeMap<Cluster, u64>,
+    #[serde(default)]
+    told: BTreeMap<Cluster, u64>,
+}
+
+/// Returns the converted state, once it has passed all checks.
+pub fn convert_and_check(old: &OldFleet) -> Delivery {
+    let mut snapshot = Vec::new();
+    old.write(&mut snapshot).unwrap();
+    let delivery = old.delivery();
+    assert_eq!(new_entries(&delivery), old_entries(&snapshot));
+    assert_rules_know_entries(&delivery);
+    assert!(reloaded(&delivery) == delivery, "the state does not survive its rows");
+    // One replica has replayed the log, and another has started from a snapshot.
+    assert!(OldFleet::read(&mut snapshot.as_slice()).unwrap().delivery() == delivery, "the replicas differ");
+    delivery
+}
+
+/// The state of a replica that has stored a snapshot of this one.
+#[must_use]
+pub fn reloaded(delivery: &Delivery) -> Delivery {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(&delivery.rows_since(&Delivery::default()), &mut bytes).unwrap();
+    let mut replica = Delivery::default();
+    ciborium::from_reader::<Vec<Row>, _>(bytes.as_slice()).unwrap().iter().for_each(|row| replica.store(row));
+    replica
+}
+
+fn old_entries(snapshot: &[u8]) -> Entries {
+    let fleet: StoredFleet = ciborium::from_reader(&snapshot[1..]).unwrap();
+    let mut all = Entries::new();
+    for (name, bundle) in fleet.bundles {
+        for cluster in bundle.assigned.keys().copied().chain(&bundle.removing.0) {
+            let pair = bundle.assigned.get(&cluster).map(|number| fleet.pairs.by_number[number]);
+            let permit = bundle.permits.get(&cluster).cloned().unwrap_or_default();
+            let generation = bundle.unseen.get(&cluster).or(bundle.told.get(&cluster)).copied().unwrap_or(0);
+            all.insert((name.clone(), cluster), (pair, permit, generation));
+        }
+    }
+    all
+}
+
+fn new_entries(delivery: &Delivery) -> Entries {
+    let mut all = Entries::new();
+    for (name, entries) in delivery.bundles.values().flat_map(|bundle| &bundle.entries) {
+        for (cluster, generation) in &entries.generations {
+            all.insert((name.clone(), *cluster), (entries.pair(*cluster), entries.permit(*cluster), *generation));
+        }
+    }
+    all
+}
+
+/// Otherwise a move of another stage would change the entry.
+fn assert_rules_know_entries(delivery: &Delivery) {
+    for bundle in delivery.bundles.values() {
+        let Some(home) = bundle.spec.home else { continue };
+        let deployments = &delivery.rules.applications[home.app].deployments;
+        let own = deployments.stage.get(&home.stage);
+        assert!(bundle.assigned().is_subset(&places::clusters_of(own)), "{} lacks a place", bundle.spec.name);
+        for place in own {
+            let pair = deployments.runs.key_of(place).and_then(|version| bundle.goal(version.content, place));
+            assert_eq!(pair, bundle.released(places::cluster_of(place)), "{} in {place}", bundle.spec.name);
+        }
+    }
+}
