@@ -8,6 +8,7 @@ pub mod plan;
 pub mod plan_text;
 mod progress;
 mod promotions;
+mod renames;
 pub mod render;
 pub mod simulate;
 

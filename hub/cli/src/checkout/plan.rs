@@ -90,7 +90,8 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
             repo.path
         ));
     }
-    let plan = plan::plan(&before, &after);
+    let mut plan = plan::plan(&before, &after);
+    plan.defects.extend(super::renames::defects(&before, &after));
     let live = match checker {
         Some(checker) => Some(Box::pin(checker.run(&before, &after, &plan)).await?),
         None => None,

@@ -1,4 +1,4 @@
-//! `drover simulate`: runs the hub's planner in virtual time to show how a change would roll out.
+//! `drover simulate`: runs the hub's release rules in virtual time to show how a change would roll out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use hub_core::planner::facts::InMemoryFacts;
-use hub_desired::desired::ClusterFacts;
-use hub_desired::goal::Pair;
+use hub_desired::desired::{BundleGoals, ClusterFacts};
+use hub_desired::source::catalog::full_name;
+use hub_desired::source::catalog::spec::DependsOn;
 use hub_render::worktree::Worktree;
 use hub_views::simulate::{Change, Outcome, Scenario, SimulatedCluster, simulate};
 use proto_model::Digest;
@@ -117,7 +117,6 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
             "no clusters to simulate; declare some, or pass the output of `drover get clusters -o json` with --fleet";
         return Err(Error::NotFound(message.into()).into());
     }
-    let mut facts = InMemoryFacts::default();
     let mut bundles = BTreeMap::new();
     let wanted: BTreeSet<String> = arguments.bundles.iter().map(|name| crate::fleet::qualify_bundle(name)).collect();
     if let Some(name) = wanted.iter().find(|name| !offline.goals().bundles.contains_key(*name)) {
@@ -125,28 +124,32 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
     }
     let is_wanted = |name: &String| wanted.is_empty() || wanted.contains(name);
     for (full, goal) in offline.goals().bundles.iter().filter(|(name, _)| is_wanted(name)) {
-        let site_dependencies = goal.site_dependencies.clone();
-        let mut change = Change {
-            policy: Arc::clone(&goal.policy),
-            goal: Vec::new(),
-            site_dependencies,
-            depends_on: goal.depends_on.clone(),
-            stage: goal.stage.clone(),
-        };
-        for (content, numbers) in &goal.pairs {
-            let rendered =
-                offline.rendered(full, &content.variant).with_context(|| format!("bundle {full} was not rendered"))?;
-            let pair = Pair { variant: content.variant, variables: content.variables.digest() };
-            facts.add_variant(pair.variant, rendered.meta.clone());
-            facts.add_variables(pair.variables, Arc::clone(&content.variables));
-            let included = numbers.iter().filter_map(|number| offline.clusters().get(number as usize));
-            change.goal.push((pair, included.map(|cluster| cluster.name.clone()).collect()));
-        }
-        bundles.insert(full.clone(), change);
+        bundles.insert(full.clone(), change(offline, full, goal)?);
     }
     let freezes = offline.root_catalog().freezes.values().cloned().collect();
     let start_unix_millis = arguments.at.unwrap_or_else(time::now_unix_millis);
-    Ok(Scenario { clusters, bundles, facts, seed: arguments.seed, freezes, start_unix_millis })
+    Ok(Scenario { clusters, bundles, seed: arguments.seed, freezes, start_unix_millis })
+}
+
+fn change(offline: &Worktree, full: &str, goal: &BundleGoals) -> Result<Change> {
+    let item = offline.catalog().bundles.get(full).with_context(|| format!("bundle {full} is not declared"))?;
+    let qualify = |other: &String| full_name(&item.source, other);
+    let mut targets = Vec::new();
+    for (content, numbers) in &goal.pairs {
+        let rendered =
+            offline.rendered(full, &content.variant).with_context(|| format!("bundle {full} was not rendered"))?;
+        let included = numbers.iter().filter_map(|number| offline.clusters().get(number as usize));
+        targets.push((rendered.meta.depends_on.clone(), included.map(|cluster| cluster.name.clone()).collect()));
+    }
+    let dependencies = item.spec.depends_on.iter();
+    Ok(Change {
+        policy_name: offline.catalog().policy_name(&item.spec).to_owned(),
+        policy: Arc::clone(&goal.policy),
+        targets,
+        application: item.spec.application.clone(),
+        promoted_from: item.spec.promoted_from.as_ref().map(qualify),
+        depends_on: dependencies.map(|own| DependsOn { bundle: qualify(&own.bundle), ..own.clone() }).collect(),
+    })
 }
 
 /// The fields of `drover get clusters -o json` that the simulation uses.

@@ -1,33 +1,37 @@
 //! The unreplicated data that a replica would have about the simulated clusters.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::planner::PlannerInputs;
-use hub_core::planner::facts::InMemoryFacts;
-use hub_core::planner::guard::Facts;
-use hub_desired::goal::Pair;
-use hub_desired::removals::Identities;
+use hub_core::bodies::Bodies;
+use hub_core::inputs::PlannerInputs;
+use hub_core::leader::proposals::Facts;
 use proto_model::Digest;
-use proto_model::variant::Dependency;
 
 use crate::status::{Connection, StatusSource};
 
-pub(super) struct SimulatedStatus {
-    pub(super) facts: InMemoryFacts,
-    pub(super) offline: BTreeSet<String>,
-    pub(super) inputs: PlannerInputs,
+#[derive(Default)]
+pub(crate) struct SimulatedStatus {
+    pub(crate) bodies: BTreeMap<Digest, Arc<[u8]>>,
+    pub(crate) offline: BTreeSet<String>,
+    pub(crate) inputs: PlannerInputs,
 }
 
-impl Facts for SimulatedStatus {
-    fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        self.facts.identities(pair)
-    }
-
-    fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
-        self.facts.depends_on(variant)
+impl SimulatedStatus {
+    pub(crate) fn add(&mut self, body: Vec<u8>) -> Digest {
+        let digest = Digest::of(&body);
+        self.bodies.insert(digest, body.into());
+        digest
     }
 }
+
+impl Bodies for SimulatedStatus {
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bodies.get(digest).cloned()
+    }
+}
+
+impl Facts for SimulatedStatus {}
 
 impl StatusSource for SimulatedStatus {
     fn planner_inputs(&self) -> PlannerInputs {

@@ -11,9 +11,6 @@ fn run(policy: &str, change: impl Fn(usize, &mut SimulatedCluster)) -> Outcome {
 }
 
 fn run_with(numbers: std::ops::Range<usize>, policy: &str, change: impl Fn(usize, &mut SimulatedCluster)) -> Outcome {
-    let mut facts = InMemoryFacts::default();
-    let pair = Pair { variant: Digest::of(b"new"), variables: Variables::default().digest() };
-    facts.add_variant(pair.variant, VariantMeta::new(&Settings::default(), Vec::new()));
     let site = |number: usize| {
         let canary = if number == 0 { "true" } else { "false" };
         let mut site =
@@ -22,16 +19,10 @@ fn run_with(numbers: std::ops::Range<usize>, policy: &str, change: impl Fn(usize
         (format!("c{number}"), site)
     };
     let clusters: BTreeMap<String, SimulatedCluster> = numbers.map(site).collect();
-    let goal = vec![(pair, clusters.keys().cloned().collect())];
-    let change = Change {
-        policy: Arc::new(serde_json::from_str(policy).unwrap()),
-        goal,
-        site_dependencies: Vec::new(),
-        depends_on: Vec::new(),
-        stage: None,
-    };
+    let targets = vec![(Vec::new(), clusters.keys().cloned().collect())];
+    let change = Change { policy: Arc::new(serde_json::from_str(policy).unwrap()), targets, ..Change::default() };
     let bundles = BTreeMap::from([("main/web".to_owned(), change)]);
-    simulate(Scenario { clusters, bundles, facts, freezes: Vec::new(), seed: 1, start_unix_millis: 1_700_000_000_000 })
+    simulate(Scenario { clusters, bundles, freezes: Vec::new(), seed: 1, start_unix_millis: 1_700_000_000_000 })
         .unwrap()
 }
 

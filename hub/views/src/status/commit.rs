@@ -3,12 +3,13 @@
 //! **Invariant:** the answer is `Succeeded` only on evidence. Where `Fleet` cannot show that a cluster runs the commit
 //! or a later one, the commit stays in progress or fails.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use hub_core::access::Coverage;
 use hub_core::limits::HEADS_KEPT;
 use hub_core::per_cluster::STILL_RENDERING;
 use hub_core::publish::EarlierHead;
-use hub_core::state::{CommitOutcome, Fleet, Source};
+use hub_core::state::{Fleet, Source};
 use hub_desired::source::catalog::{Defect, DefectReason};
 use hub_desired::source::selector::Selector;
 use proto_model::Digest;
@@ -16,10 +17,10 @@ use roaring::RoaringBitmap;
 
 use super::commit_bundle::{BundleOutcome, Scope};
 use super::commit_position::Position;
+use super::context::Context;
 use super::failing::Failing;
 use super::message::Message;
 use super::replica::StatusSource;
-use super::rollout_progress::Availability;
 use super::words::count_clusters;
 
 /// The maximum number of offline clusters that are named; the rest are only counted.
@@ -75,14 +76,12 @@ pub struct CommitStatus {
 #[derive(Clone, Debug, Default)]
 pub struct HeadDefects {
     pub defects: Vec<Defect>,
-    /// For each held bundle, when it first became defective, in Unix milliseconds.
-    pub since: BTreeMap<String, u64>,
     /// Oldest first.
     pub earlier: Vec<EarlierHead>,
 }
 
-/// `read_defects` returns `None` while this replica lacks the body. The cost is one pass over the clusters, and one to
-/// three for each selected bundle.
+/// `read_defects` returns `None` while this replica lacks the body. The cost is one pass over the clusters, and set
+/// operations for each selected bundle.
 ///
 /// # Errors
 /// The commit id is malformed or ambiguous, or a bundle does not exist in the commit's source.
@@ -92,23 +91,46 @@ pub fn commit_status(
     read_defects: impl Fn(&Digest) -> Option<HeadDefects>,
     query: &CommitQuery,
 ) -> Result<CommitStatus, CommitQueryError> {
-    commit_status_of_parts(fleet, replica, read_defects, query, &BTreeMap::new())
+    let reach = Reach { has_source: &|_| true, coverage: &|_| Coverage::Full };
+    commit_status_of_parts(fleet, replica, read_defects, query, &reach)
 }
 
-/// `partial` has the clusters to consider for each bundle that the caller may see only in part.
+/// Like [`commit_status`], without the other sources that follow the same branch.
+pub fn commit_status_in(
+    fleet: &Fleet,
+    source: &str,
+    replica: &dyn StatusSource,
+    read_defects: impl Fn(&Digest) -> Option<HeadDefects>,
+    query: &CommitQuery,
+) -> Result<CommitStatus, CommitQueryError> {
+    let reach = Reach { has_source: &|name| name == source, coverage: &|_| Coverage::Full };
+    commit_status_of_parts(fleet, replica, read_defects, query, &reach)
+}
+
+/// The sources and bundles that a caller may see.
+pub(super) struct Reach<'a> {
+    pub(super) has_source: &'a dyn Fn(&str) -> bool,
+    pub(super) coverage: &'a dyn Fn(&str) -> Coverage,
+}
+
+type Sources<'a> = [(&'a str, &'a Source)];
+
 pub(super) fn commit_status_of_parts(
     fleet: &Fleet,
     replica: &dyn StatusSource,
     read_defects: impl Fn(&Digest) -> Option<HeadDefects>,
     query: &CommitQuery,
-    partial: &BTreeMap<String, RoaringBitmap>,
+    reach: &Reach<'_>,
 ) -> Result<CommitStatus, CommitQueryError> {
-    let Some(Found { origin, asked, commit }) = find_commit(fleet, &query.commit)? else {
-        return Ok(CommitStatus { message: describe_unknown(fleet, replica).into(), ..CommitStatus::default() });
+    let sources = fleet.sources().iter().map(|(name, source)| (name.as_str(), source));
+    let sources = Vec::from_iter(sources.filter(|(name, _)| (reach.has_source)(name)));
+    let Some(Found { origin, asked, commit }) = find_commit(&sources, &query.commit)? else {
+        return Ok(CommitStatus { message: describe_unknown(&sources, replica).into(), ..CommitStatus::default() });
     };
-    let scope = Scope::new(fleet, replica, availability(fleet, replica), select_clusters(fleet, &query.selector));
+    let context = Context::new(fleet, replica);
+    let scope = Scope::new(&context, select_clusters(fleet, &query.selector));
     let mut findings = Findings::default();
-    for (name, source, position) in sources_of(fleet, commit) {
+    for (name, source, position) in sources_of(&sources, commit) {
         let prefix = format!("{name}/");
         let qualify = |bundle: &String| if bundle.contains('/') { bundle.clone() } else { format!("{prefix}{bundle}") };
         let named: BTreeSet<String> =
@@ -120,25 +142,20 @@ pub(super) fn commit_status_of_parts(
             findings.waits.push(describe_unaccepted(name, source, commit));
             continue;
         };
-        let is_selected =
-            |bundle: &str| if named.is_empty() { bundle.starts_with(&prefix) } else { named.contains(bundle) };
+        let is_selected = |bundle: &str| {
+            let is_asked = if named.is_empty() { bundle.starts_with(&prefix) } else { named.contains(bundle) };
+            is_asked && (reach.coverage)(bundle) != Coverage::None
+        };
         match source.head.as_ref().and_then(|head| read_defects(&head.defects)) {
-            Some(defects) => {
-                position.has_results = findings.add_source(fleet, (name, &position), &defects, &is_selected)
-            }
+            Some(defects) => findings.add_source(&context, &mut position, &defects, &is_selected),
             None => findings
                 .waits
                 .push(Message::new(format!("this replica has not received the commit of source {name} yet"))),
         }
-        for (name, bundle) in fleet.bundles().iter().filter(|(name, _)| is_selected(name)) {
-            findings.names.insert(name.clone());
-            if named.is_empty() && position.outcome_in(bundle) == Some(&CommitOutcome::Absent) {
-                continue;
-            }
-            findings.bundles.push(match partial.get(name) {
-                Some(covered) => scope.partial_outcome(&position, (name, bundle), covered),
-                None => scope.outcome(&position, name, bundle),
-            });
+        for (name, _) in fleet.bundles().filter(|(name, _)| is_selected(name)) {
+            findings.names.insert(name.to_owned());
+            let covered = if let Coverage::Part(covered) = (reach.coverage)(name) { Some(covered) } else { None };
+            findings.bundles.extend(scope.outcome(&position, name, covered.as_ref(), !named.is_empty()));
         }
     }
     findings.check_names(origin, &query.bundles)?;
@@ -156,7 +173,7 @@ struct Found<'a> {
 }
 
 /// Finds a commit by a prefix among those that a source accepted, holds or skipped.
-fn find_commit<'a>(fleet: &'a Fleet, text: &str) -> Result<Option<Found<'a>>, CommitQueryError> {
+fn find_commit<'a>(sources: &Sources<'a>, text: &str) -> Result<Option<Found<'a>>, CommitQueryError> {
     if !(7..=64).contains(&text.len()) || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         let shown: String = text.chars().take(70).collect();
         return Err(CommitQueryError::Invalid(format!(
@@ -164,11 +181,11 @@ fn find_commit<'a>(fleet: &'a Fleet, text: &str) -> Result<Option<Found<'a>>, Co
         )));
     }
     let prefix = text.to_ascii_lowercase();
-    let all = fleet.sources().iter().flat_map(|(name, source)| {
+    let all = sources.iter().flat_map(|&(name, source)| {
         let commits = source.heads.iter().chain(source.rewind.iter().map(|rewind| &rewind.commit));
         commits.map(move |commit| Found { origin: name, asked: commit, commit })
     });
-    let skipped = fleet.sources().iter().flat_map(|(name, source)| {
+    let skipped = sources.iter().flat_map(|&(name, source)| {
         let accepted = source.skipped.iter().filter(|(_, head)| source.heads.contains(head));
         accepted.map(move |(asked, commit)| Found { origin: name, asked, commit })
     });
@@ -185,24 +202,24 @@ fn holds_rewind_to(source: &Source, commit: &str) -> bool {
 }
 
 /// The sources that deploy a commit: those that have it, and those that follow the same branch and so will get it.
-fn sources_of<'a>(fleet: &'a Fleet, commit: &'a str) -> Vec<(&'a str, &'a Source, Option<Position<'a>>)> {
+fn sources_of<'a>(sources: &Sources<'a>, commit: &'a str) -> Vec<(&'a str, &'a Source, Option<Position<'a>>)> {
     let index = |source: &Source| source.heads.iter().rposition(|head| head == commit);
     let has_commit = |source: &&Source| index(source).is_some() || holds_rewind_to(source, commit);
-    let with_position = |(name, source): (&'a String, &'a Source)| {
-        let mut origins = fleet.sources().values().filter(has_commit);
+    let with_position = |&(name, source): &(&'a str, &'a Source)| {
+        let mut origins = sources.iter().map(|(_, source)| *source).filter(has_commit);
         let origin = origins.find(|other| other.url == source.url && other.reference == source.reference)?;
         // Sources poll independently, so this one may have skipped to a later commit.
         let is_later =
             |head: &String| index(origin).is_some_and(|at| origin.heads.iter().skip(at).any(|one| one == head));
         let at = index(source).or_else(|| source.heads.iter().position(is_later));
-        Some((name.as_str(), source, at.map(|at| Position { source, commit, at, has_results: false })))
+        Some((name, source, at.map(|at| Position { name, source, commit, at, rendered_at: at })))
     };
-    fleet.sources().iter().filter_map(with_position).collect()
+    sources.iter().filter_map(with_position).collect()
 }
 
-fn describe_unknown(fleet: &Fleet, replica: &dyn StatusSource) -> String {
-    let error = |name: &String| Some(format!("; source {name} reports: {}", replica.source_error(name)?));
-    let error = fleet.sources().keys().find_map(error).unwrap_or_default();
+fn describe_unknown(sources: &Sources<'_>, replica: &dyn StatusSource) -> String {
+    let error = |(name, _): &(&str, _)| Some(format!("; source {name} reports: {}", replica.source_error(name)?));
+    let error = sources.iter().find_map(error).unwrap_or_default();
     format!("the hub has not seen this commit among the last {HEADS_KEPT} heads of a source{error}")
 }
 
@@ -214,13 +231,6 @@ fn describe_unaccepted(name: &str, source: &Source, commit: &str) -> Message {
         }
         _ => Message::new(format!("source {name} has not accepted the commit yet")),
     }
-}
-
-/// Uses the replica's own view of connections: the leader's sample is older, and is missing after a restart.
-fn availability(fleet: &Fleet, replica: &dyn StatusSource) -> Availability {
-    let is_connected = |name: &str| replica.connection(name).is_some_and(|connection| connection.connected);
-    let disconnected = fleet.names().iter().filter(|(_, name)| !is_connected(name));
-    Availability::new(fleet, disconnected.map(|(number, _)| *number).collect())
 }
 
 fn select_clusters(fleet: &Fleet, selector: &Selector) -> RoaringBitmap {
@@ -244,53 +254,50 @@ struct Findings<'a> {
 }
 
 impl<'a> Findings<'a> {
-    /// Adds what keeps the commit's goals from being complete. Returns the value of [`Position::has_results`].
+    /// Adds what keeps the commit's releases from being complete, and sets [`Position::rendered_at`].
     fn add_source(
         &mut self,
-        fleet: &Fleet,
-        (name, position): (&str, &Position<'_>),
+        context: &Context<'_>,
+        position: &mut Position<'_>,
         defects: &HeadDefects,
         is_selected: &dyn Fn(&str) -> bool,
-    ) -> bool {
-        if fleet.recovery().is_some() || !fleet.is_published(position.source) {
+    ) {
+        if context.fleet.recovery().is_some() || !context.fleet.is_published(position.source) {
             self.waits.push(
                 Message::new("the hub was recovered and does not deploy yet")
                     .advise_command("see ", "drover hub status"),
             );
         }
-        let is_replaced = position.at + 1 < position.source.heads.len();
-        let own = defects.earlier.iter().rfind(|earlier| is_replaced && earlier.commit == position.head());
-        for error in own.iter().flat_map(|own| &own.errors) {
-            if error.bundle.as_deref().is_none_or(is_selected) {
+        let own = position.number(context.delivery(), position.at);
+        for index in position.at..position.source.heads.len() {
+            position.rendered_at = index;
+            // A later head speaks only for the bundles for which the commit had no release yet.
+            let is_open = |bundle: &str| {
+                let mut releases = context.stage(bundle).into_iter().flat_map(|stage| stage.app.releases.iter());
+                is_selected(bundle) && (index == position.at || releases.all(|release| release.commit != own))
+            };
+            if position.is_last(index) {
+                return self.add_head(position, &defects.defects, &is_open);
+            }
+            let head = position.head(index);
+            let Some(earlier) = defects.earlier.iter().rfind(|earlier| earlier.commit == head) else { return };
+            for error in earlier.errors.iter().filter(|error| error.bundle.as_deref().is_none_or(is_open)) {
                 self.names.extend(error.bundle.clone());
-                self.failures.push(describe_defect(error, position.commit, position.commit).into());
+                self.failures.push(describe_defect(error, head, position.head(position.at)).into());
+            }
+            self.lacks_errors |= earlier.has_more_errors;
+            if !earlier.is_unrendered {
+                return;
             }
         }
-        self.lacks_errors |= own.is_some_and(|own| own.has_more_errors);
-        let has_results = own.is_some_and(|own| !own.is_unrendered);
-        if !has_results {
-            self.add_head(fleet, (name, position), defects, is_selected);
-        }
-        has_results
     }
 
     /// Checks that the source's head is complete for the selected bundles.
-    fn add_head(
-        &mut self,
-        fleet: &Fleet,
-        (name, position): (&str, &Position<'_>),
-        HeadDefects { defects, since, .. }: &HeadDefects,
-        is_selected: &dyn Fn(&str) -> bool,
-    ) {
+    fn add_head(&mut self, position: &Position<'_>, defects: &[Defect], is_selected: &dyn Fn(&str) -> bool) {
         let Some(head) = &position.source.head else { return };
-        let accepted_by = position.accepted_by(fleet, name);
-        let is_later = |bundle: &String| since.get(bundle).zip(accepted_by).is_some_and(|(since, by)| *since > by);
         let errors = || defects.iter().filter(|defect| !defect.note);
         for defect in errors().filter(|defect| defect.bundle.as_deref().is_none_or(is_selected)) {
             self.names.extend(defect.bundle.clone());
-            if head.commit != position.commit && defect.bundle.as_ref().is_some_and(is_later) {
-                continue;
-            }
             match &defect.bundle {
                 Some(bundle) if defect.reason == Some(DefectReason::Rendering) => {
                     self.waits.push(Message::new(format!("{bundle} {STILL_RENDERING}")));
@@ -305,7 +312,7 @@ impl<'a> Findings<'a> {
             None => held.len() < 2,
         });
         if is_incomplete {
-            self.waits.push(Message::new(format!("some bundles of source {name} are not rendered yet")));
+            self.waits.push(Message::new(format!("some bundles of source {} are not rendered yet", position.name)));
         }
     }
 
@@ -326,7 +333,7 @@ impl<'a> Findings<'a> {
         }
     }
 
-    fn conclude(&self, fleet: &Fleet, scope: &Scope<'a>, max_offline: u64) -> CommitStatus {
+    fn conclude(&self, fleet: &Fleet, scope: &Scope<'_, 'a>, max_offline: u64) -> CommitStatus {
         let deployments = self.bundles.iter().map(|bundle| bundle.deployments).sum();
         let deployments_ready = self.bundles.iter().map(|bundle| bundle.ready).sum();
         let offline = self.bundles.iter().fold(RoaringBitmap::new(), |all, bundle| all | &bundle.offline);

@@ -1,56 +1,67 @@
-//! Compares a commit with the other heads of its source.
+//! Places a commit among the heads of its source, and finds the release that has it.
 
-use hub_core::state::{Bundle, CommitOutcome, Fleet, Source};
-use roaring::RoaringBitmap;
+use hub_core::state::Source;
+use hub_delivery::Delivery;
+use hub_releases::facts::{Branch, Commit, Release};
+
+use super::bundle_stage::BundleStage;
 
 /// A commit's place among the accepted heads of a source.
 pub(super) struct Position<'a> {
+    pub(super) name: &'a str,
     pub(super) source: &'a Source,
     pub(super) commit: &'a str,
     /// The index of the first head that includes the commit.
     pub(super) at: usize,
-    /// Whether a later head has replaced it after its goals were complete, so that the bundles' results apply to it.
-    pub(super) has_results: bool,
+    /// The same, unless that head was replaced before it was rendered. Then it is the next one that was not.
+    pub(super) rendered_at: usize,
 }
 
 impl<'a> Position<'a> {
-    /// The position of another commit, if that is a later head.
-    pub(super) fn of_later(&self, commit: &'a str) -> Option<Self> {
-        let at = self.source.heads.iter().rposition(|head| head == commit).filter(|at| *at > self.at)?;
-        Some(Self { commit, at, ..*self })
+    pub(super) fn head(&self, index: usize) -> &'a str {
+        self.source.heads.get(index).map_or(self.commit, String::as_str)
     }
 
-    /// The first head that includes the commit.
-    pub(super) fn head(&self) -> &str {
-        self.source.heads.get(self.at).map_or(self.commit, String::as_str)
+    pub(super) fn is_last(&self, index: usize) -> bool {
+        index + 1 >= self.source.heads.len()
     }
 
-    /// Whether `other` is this commit or a later one.
-    pub(super) fn is_included_in(&self, other: &str) -> bool {
-        self.source.heads.iter().skip(self.at).any(|head| head == other)
+    /// The number that releases have for a head. After a force-push, only the head's own releases still know it.
+    pub(super) fn number(&self, delivery: &Delivery, index: usize) -> Commit {
+        let heads = delivery.sources.get(self.name).map_or(&[][..], |source| &source.heads);
+        let released = |commit: &str| {
+            let apps = delivery.rules.applications.iter();
+            let releases = apps.flat_map(|app| app.releases.iter().map(move |release| (app.id, release)));
+            let own = releases.filter(|(app, release)| {
+                delivery.notes(*app, release.version()).is_some_and(|notes| {
+                    notes.commit == commit && notes.members.values().any(|spec| spec.source() == self.name)
+                })
+            });
+            own.map(|(_, release)| release.commit).max()
+        };
+        let number = (0..=index).rev().map(|index| self.head(index)).find_map(|commit| {
+            heads.iter().rfind(|(_, head)| head == commit).map(|(number, _)| *number).or_else(|| released(commit))
+        });
+        number.unwrap_or_default()
     }
 
-    pub(super) fn is_before(&self, other: &str) -> bool {
-        self.source.heads.iter().skip(self.at + 1).any(|head| head == other)
+    /// The release that has what the commit asks of the application; `None` if all that the hub has are newer.
+    pub(super) fn release(&self, stage: BundleStage<'a>) -> Option<OwnRelease<'a>> {
+        let [own, rendered] = [self.at, self.rendered_at].map(|index| self.number(stage.delivery, index));
+        let mut releases = stage.app.releases.iter().map(|release| &**release);
+        if let Some(release) = releases.clone().rfind(|release| release.commit == own) {
+            return Some(OwnRelease { release, is_changed: true });
+        }
+        let is_removed = |release: &Release| release.marks.branch == Branch::Removed;
+        let release = (releases.clone().rfind(|release| release.commit <= rendered && !is_removed(release)))
+            .or_else(|| releases.rfind(|release| release.commit <= rendered))?;
+        Some(OwnRelease { release, is_changed: release.commit > own })
     }
+}
 
-    /// How the commit has ended in a bundle; `None` until a later commit changes that bundle.
-    pub(super) fn outcome_in<'b>(&self, bundle: &'b Bundle) -> Option<&'b CommitOutcome> {
-        let mut results = bundle.past.results().list().iter().filter(|_| self.has_results);
-        let first = results.find(|result| self.is_included_in(&result.last_head))?;
-        (!self.is_before(&first.commit)).then_some(&first.outcome)
-    }
-
-    /// The clusters that a bundle has gained since the commit.
-    pub(super) fn later_clusters_in(&self, bundle: &Bundle) -> RoaringBitmap {
-        let since = bundle.past.results().list().iter().filter(|result| self.is_included_in(&result.last_head));
-        since.fold(RoaringBitmap::new(), |all, result| all | &result.later_clusters.0)
-    }
-
-    /// A time by which the commit had been accepted, in Unix milliseconds; `None` if no release shows one.
-    pub(super) fn accepted_by(&self, fleet: &Fleet, source: &str) -> Option<u64> {
-        let own = fleet.bundles().iter().filter(|(name, _)| name.split('/').next() == Some(source));
-        let releases = own.flat_map(|(_, bundle)| bundle.past.releases());
-        releases.filter(|release| self.is_included_in(&release.commit)).map(|release| release.at_unix_millis).min()
-    }
+#[derive(Clone, Copy)]
+pub(super) struct OwnRelease<'a> {
+    pub(super) release: &'a Release,
+    /// False if the commit left the application as it was, and so shares the release of an earlier one.
+    pub(super) is_changed: bool,
 }

@@ -1,841 +1,283 @@
-//! Tests of commit outcomes and rollout summaries, on a fleet that the real planner drives.
+//! Tests the answer of `drover wait` with the real leader and release rules.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod application_tests;
-mod backfill_tests;
-mod cause_tests;
-mod cover_tests;
-mod deadline_tests;
-mod decision_tests;
-mod failing_tests;
-mod freeze_tests;
-mod guarantee_tests;
-mod lapse_tests;
-mod model_tests;
-mod namespace_tests;
-mod notification_tests;
-mod observer_tests;
-mod on_call_tests;
-mod pending_tests;
-mod promotion_tests;
-mod result_tests;
-mod revert_tests;
-mod rollback_tests;
-mod target_tests;
-mod verdict_tests;
-mod withheld_tests;
-mod witness_tests;
+use hub_core::publish::EarlierHead;
+use hub_core::state::command::RolloutAction;
+use hub_desired::source::catalog::{Defect, DefectReason};
+use proto_model::{Health, Sync};
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use super::commit::CommitState::{Failed, InProgress, Succeeded, Unknown};
+use super::commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
+use crate::simulate::test_hub::{AT_ONCE, TestHub, WEB};
 
-use hub_core::leader::proposals::ProposalQueue;
-use hub_core::planner::guard::Facts;
-use hub_core::planner::{Connectivity, PlannerInputs};
-use hub_core::publish::{self, DesiredBundle};
-use hub_core::state::Fleet;
-use hub_core::state::command::{
-    Command, OperatorAction, OperatorRequest, ResyncedBundle, ResyncedCluster, RolloutAction,
-};
-use hub_desired::goal::{Bits, Pair, UnrenderedGap};
-use hub_desired::removals::Identities;
-use hub_desired::source::catalog::{self, DefectReason, Guard};
-use proto_model::ansible::Backend;
-use proto_model::{Digest, GroupKind, Health, Identity, ObjectProblem, Report, Sync, Value, Variables, Variant};
+const APPROVE: RolloutAction = RolloutAction::Approve { commit: None, wave: None };
+const REJECTED: (Sync, Health) = (Sync::Failed, Health::Degraded);
+const PROD: &str = "main/prod";
 
-use super::CommitState::{Failed, InProgress, Succeeded, Unknown};
-use super::*;
-
-const WEB: &str = "main/web";
-const CLUSTERS: [&str; 3] = ["a", "b", "c"];
-const CANARY: &str = r#"{"name": "canary", "selector": {"matchLabels": {"name": "a"}}"#;
-
-/// Clusters `a` (the canary), `b` and `c`, on which commit 1 of bundle `web` is healthy.
-struct Hub {
-    fleet: Fleet,
-    queue: ProposalQueue,
-    replica: Replica,
-    policy: String,
-    /// The bundles of the next commit, with the name of their content.
-    bundles: BTreeMap<&'static str, &'static str>,
-    /// Other content for single clusters; empty to leave a cluster out.
-    overrides: BTreeMap<&'static str, &'static str>,
-    /// Each dependent with a dependency.
-    dependencies: Vec<[&'static str; 2]>,
-    defects: HeadDefects,
-    /// Those of the accepted head, while `defects` has those of the next.
-    published_defects: Vec<catalog::Defect>,
-    gap: Option<UnrenderedGap>,
-    /// The commits that the next one removes from the branch.
-    force_pushed: Vec<String>,
-    mono_millis: u64,
-    unix_millis: u64,
+/// Cluster `a` is the canary, and soaks for a minute.
+fn careful(more: &str, rest: &str) -> String {
+    let canary = r#"{"name": "canary", "selector": {"matchLabels": {"site": "a"}}, "soak": "1m"}"#;
+    format!(r#"{{"waves": [{canary}, {{"name": "rest"{rest}}}]{more}}}"#)
 }
 
-#[derive(Default)]
-struct Replica {
-    offline: Vec<&'static str>,
-    has_just_started: bool,
-    reports: BTreeMap<(String, String), Arc<Report>>,
-    inputs: PlannerInputs,
-    defects: BTreeMap<String, Defect>,
-    /// The variants that differ from one ConfigMap which any spoke can apply.
-    contents: BTreeMap<Digest, Content>,
-    bodies: BTreeMap<Digest, Arc<[u8]>>,
+/// All clusters run tag 1, and the next commit has the policy.
+fn start(policy: &str) -> (TestHub, String) {
+    let mut hub = TestHub::new();
+    hub.declare(WEB, "abc", AT_ONCE);
+    let first = hub.commit();
+    hub.apply().declare(WEB, "abc", policy);
+    (hub, first)
 }
 
-impl Replica {
-    /// Commas separate the fields of the one manifest, and the values of the variables.
-    fn add_bodies(&mut self, content: &str) {
-        let (variant, variables) = content.split_once('/').unwrap_or((content, ""));
-        let parts =
-            |text: &str| Vec::from_iter(text.split(',').zip(0..).map(|(part, at)| (format!("p{at}"), part.to_owned())));
-        let data = BTreeMap::from_iter(parts(variant));
-        let manifest =
-            serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}, "data": data});
-        let manifest = manifest.to_string().into_bytes();
-        let objects = vec![Digest::of(&manifest)];
-        self.bodies.insert(objects[0], manifest.into());
-        self.bodies.insert(pair(content).variant, Variant { objects, ..Variant::default() }.encode().into());
-        if !variables.is_empty() {
-            let table =
-                Variables::from_iter(parts(variables).into_iter().map(|(name, text)| (name, Value::Text(text))));
-            self.bodies.insert(pair(content).variables, table.encode().into());
-        }
-    }
+fn ask(hub: &TestHub, query: &CommitQuery, defects: &HeadDefects) -> Result<CommitStatus, CommitQueryError> {
+    commit_status(&hub.hub.fleet, &hub.hub.status, |_| Some(defects.clone()), query)
 }
 
-#[derive(Default)]
-struct Content {
-    /// The names of its ConfigMaps; `None` if its body is missing.
-    objects: Option<&'static [&'static str]>,
-    /// Replaces `objects`.
-    identities: Option<Identities>,
-    dependencies: Vec<proto_model::variant::Dependency>,
-    apply_rules: u32,
-    backend: Option<Backend>,
+fn query(commit: &str) -> CommitQuery {
+    CommitQuery { commit: commit.into(), ..CommitQuery::default() }
 }
 
-impl Facts for Replica {
-    fn identities(&self, of: &Pair) -> Option<Arc<Identities>> {
-        let has_extra = ["extra", "extra-template"].iter().any(|content| pair(content).variant == of.variant);
-        let kind =
-            |name: &str| GroupKind::of("v1", if name == "claim" { "PersistentVolumeClaim" } else { "ConfigMap" });
-        let identity = |name: &str| Identity { kind: kind(name), namespace: "shop".into(), name: name.into() };
-        if let Some(content) = self.contents.get(&of.variant) {
-            let config_maps = content.objects?.iter().copied().map(identity);
-            return Some(Arc::new(content.identities.clone().unwrap_or_else(|| config_maps.collect())));
-        }
-        Some(Arc::new(std::iter::once("web").chain(has_extra.then_some("extra")).map(identity).collect()))
-    }
-
-    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
-        self.bodies.get(digest).cloned()
-    }
-
-    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
-        Variables::decode(&self.body(digest)?).ok().map(Arc::new)
-    }
-
-    /// The content `a,b` has the versions `a` and `b` of two objects.
-    fn contents(&self, of: &Pair) -> Option<hub_desired::desired::Contents> {
-        let versions = ["0,0", "1,0", "1,1", "0,1"].into_iter().find(|content| pair(content) == *of)?;
-        let identity = |name: &str| Identity {
-            kind: GroupKind::of("v1", "ConfigMap"),
-            namespace: "shop".into(),
-            name: name.into(),
-        };
-        Some(
-            ["web", "proxy"]
-                .into_iter()
-                .map(identity)
-                .zip(versions.split(',').map(|version| Digest::of(version.as_bytes())))
-                .collect(),
-        )
-    }
-
-    fn object_set(&self, variant: &Digest) -> Option<hub_core::planner::guard::ObjectSet> {
-        let fixed = ["template", "extra-template"].map(pair).into_iter().find(|one| one.variant == *variant)?;
-        self.identities(&fixed).as_deref().map(hub_core::planner::guard::ObjectSet::of)
-    }
-
-    fn depends_on(&self, variant: &Digest) -> Option<Vec<proto_model::variant::Dependency>> {
-        Some(self.contents.get(variant).map(|content| content.dependencies.clone()).unwrap_or_default())
-    }
-
-    fn required_rules(&self, variant: &Digest) -> Option<u32> {
-        Some(self.contents.get(variant).map_or(0, |content| content.apply_rules))
-    }
-
-    fn backend(&self, variant: &Digest) -> Option<Backend> {
-        self.contents.get(variant)?.backend
-    }
-
-    /// The template of `pending/x` is `x`.
-    fn pending_template(&self, table: &Digest) -> Option<Digest> {
-        Some(*table)
-    }
-
-    fn last_report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
-        self.report(cluster, bundle)
-    }
+fn within(commit: &str, selector: &str) -> CommitQuery {
+    CommitQuery { selector: selector.parse().unwrap(), ..query(commit) }
 }
 
-impl StatusSource for Replica {
-    fn awaits_reconnect(&self, _: &str) -> bool {
-        self.has_just_started
-    }
-
-    fn connection(&self, cluster: &str) -> Option<Connection> {
-        Some(Connection { connected: !self.offline.contains(&cluster), ..Connection::default() })
-    }
-
-    fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
-        self.reports.get(&(cluster.to_owned(), bundle.to_owned())).cloned()
-    }
-
-    fn planner_inputs(&self) -> PlannerInputs {
-        self.inputs.clone()
-    }
-
-    fn defects(&self, _: &Digest) -> BTreeMap<String, Defect> {
-        self.defects.clone()
-    }
+#[track_caller]
+fn expect_of(hub: &TestHub, query: &CommitQuery, state: CommitState, text: &str) -> CommitStatus {
+    let status = ask(hub, query, &HeadDefects::default()).unwrap();
+    assert!(status.state == state && status.message.contains(text), "{status:#?}");
+    status
 }
 
-fn id(commit: u8) -> String {
-    if commit < 10 { commit.to_string().repeat(40) } else { format!("{commit:a<40}") }
+#[track_caller]
+fn expect(hub: &TestHub, commit: &str, state: CommitState, text: &str) -> CommitStatus {
+    expect_of(hub, &query(commit), state, text)
 }
 
-/// The part after a slash stands for the variables.
-fn pair(content: &str) -> Pair {
-    let (variant, variables) = match content.split_once('/') {
-        Some((variant, variables)) => (variant, Digest::of(variables.as_bytes())),
-        None => (content, Variables::default().digest()),
+#[test]
+fn a_commit_succeeds_after_its_last_wave() {
+    let (mut hub, first) = start(&careful("", ""));
+    let commit = hub.push("2");
+    assert_eq!(expect(&hub, &commit, InProgress, "main/web: ").deployments_ready, 0);
+    expect(hub.apply(), &commit, InProgress, "is soaking");
+    expect_of(&hub, &within(&commit, "site=a"), InProgress, "is soaking");
+    expect_of(hub.pass(60), &within(&commit, "site=a"), Succeeded, "");
+    let status = expect(hub.apply(), &commit[..7], Succeeded, "deployed and healthy");
+    assert_eq!((status.commit, status.deployments, status.deployments_ready), (commit, 3, 3));
+    expect(&hub, &first, Succeeded, "");
+}
+
+#[test]
+fn a_commit_that_changes_nothing_shares_the_result_before_it() {
+    let (mut hub, _) = start(&careful("", ""));
+    let idle = hub.commit();
+    expect(&hub, &idle, Succeeded, "");
+    hub.push("2");
+    let behind = hub.commit();
+    expect(&hub, &behind, InProgress, "");
+    expect(hub.report("a", WEB, REJECTED), &behind, Failed, "(a)");
+    expect(&hub, &idle, Succeeded, "");
+}
+
+#[test]
+fn bad_queries_are_refused() {
+    let (hub, first) = start(AT_ONCE);
+    let error = |query| ask(&hub, &query, &HeadDefects::default()).unwrap_err();
+    assert!(matches!(error(query("main")), CommitQueryError::Invalid(_)));
+    assert!(matches!(
+        error(CommitQuery { bundles: vec!["wbe".into()], ..query(&first) }),
+        CommitQueryError::NotFound(_)
+    ));
+    expect(&hub, "0000000", Unknown, "has not seen");
+    expect_of(&hub, &within(&first, "site=z"), Failed, "no deployment matches");
+}
+
+#[test]
+fn offline_clusters_are_tolerated_on_request() {
+    let (mut hub, _) = start(AT_ONCE);
+    let commit = hub.set_offline("c").push("2");
+    let status = expect(hub.apply(), &commit, InProgress, "1 cluster offline or not joined; 0 tolerated");
+    assert_eq!(status.offline_clusters, ["c"]);
+    expect_of(&hub, &CommitQuery { max_offline: 1, ..query(&commit) }, Succeeded, "");
+    expect_of(&hub, &CommitQuery { max_offline: 1, ..within(&commit, "site=c") }, InProgress, "all selected");
+    expect(hub.set_offline("").apply(), &commit, Succeeded, "");
+}
+
+#[test]
+fn defects_fail_a_commit_and_renderings_delay_it() {
+    let (mut hub, first) = start(AT_ONCE);
+    let desired = hub.goals.bundles.remove(WEB).unwrap();
+    hub.goals.held.insert(WEB.into(), None);
+    let commit = hub.commit();
+    let error = Defect { bundle: Some(WEB.into()), ..Defect::new("web.yaml", 3, "no kind") };
+    let state = |hub: &TestHub, commit: &str, defects: &HeadDefects| ask(hub, &query(commit), defects).unwrap().state;
+    let mut head = HeadDefects {
+        defects: vec![error.clone()],
+        earlier: vec![EarlierHead { commit: first.clone(), ..<_>::default() }],
     };
-    let variant = match variant {
-        "withheld" => hub_desired::goal::withheld::digest(),
-        "pending" => hub_desired::goal::pending::digest(),
-        "unchecked" => hub_desired::goal::pending::unchecked_digest(),
-        _ => Digest::of(variant.as_bytes()),
-    };
-    Pair { variant, variables }
-}
+    assert_eq!(ask(&hub, &query(&commit), &head).unwrap().message, "error in Git: web.yaml:3: no kind");
+    assert_eq!(state(&hub, &first, &head), Succeeded);
+    head.defects[0].reason = Some(DefectReason::Rendering);
+    assert_eq!(state(&hub, &commit, &head), InProgress);
 
-impl Hub {
-    fn new() -> Self {
-        let mut hub = Self::empty();
-        hub.commit(1, "one").settle();
-        hub
-    }
-
-    /// Before commit 1.
-    /// Continues from the snapshot of a hub at an earlier fleet level, which has been through the same steps as this one.
-    fn upgrade_from(&mut self, mut snapshot: &[u8]) -> &mut Self {
-        self.fleet = hub_migrate::OldFleet::read(&mut snapshot).unwrap().convert().unwrap();
-        self.queue = ProposalQueue::new();
-        self.offline(&[])
-    }
-
-    fn empty() -> Self {
-        let mut hub = Self {
-            fleet: Fleet::new("h"),
-            queue: ProposalQueue::new(),
-            replica: Replica::default(),
-            policy: r#"{"waves": [{}]}"#.into(),
-            bundles: BTreeMap::new(),
-            overrides: BTreeMap::new(),
-            dependencies: Vec::new(),
-            defects: HeadDefects::default(),
-            published_defects: Vec::new(),
-            gap: None,
-            force_pushed: Vec::new(),
-            mono_millis: 0,
-            unix_millis: 1_700_000_000_000,
-        };
-        hub.add_source("main");
-        let labels = |name: &str| (name.to_owned(), BTreeMap::from([("name".to_owned(), name.to_owned())]));
-        hub.apply(publish::declare(&hub.fleet, "main", &CLUSTERS.map(labels).into()).unwrap());
-        for name in CLUSTERS {
-            hub.fleet.edit_for_test().clusters.get_mut(name).unwrap().key = Some(Digest::default());
-        }
-        hub.offline(&[]);
-        hub
-    }
-
-    fn add_source(&mut self, source: &str) -> &mut Self {
-        let (url, reference) = ("/r".into(), "main".into());
-        self.apply(Command::Source { source: source.into(), url, reference, path: source.into(), verified: false })
-    }
-
-    fn label(&mut self, cluster: &str, key: &str, value: &str) -> &mut Self {
-        let mut labels = self.fleet.clusters()[cluster].labels();
-        labels.insert(key.into(), value.into());
-        let declared = [(cluster.to_owned(), labels)].into();
-        self.apply(Command::Declare { source: "main".into(), declared, undeclared: <_>::default() })
-    }
-
-    fn apply(&mut self, command: Command) -> &mut Self {
-        self.queue.push(command);
-        self.advance(0)
-    }
-
-    fn advance(&mut self, minutes: u64) -> &mut Self {
-        self.mono_millis += minutes * 60_000;
-        self.unix_millis += minutes * 60_000 + 1;
-        let _ = self.queue.poll_timers(&self.fleet, self.unix_millis, self.mono_millis);
-        while let Some(next) = self.queue.next(&self.fleet, &self.replica, &Guard::default(), self.unix_millis) {
-            self.fleet.apply(&next.entry).unwrap();
-        }
-        self.replica.inputs = self.queue.inputs().clone();
-        self
-    }
-
-    /// A canary wave and a second wave, with extra fields for each and for the policy.
-    fn waves(&mut self, canary: &str, rest: &str, policy: &str) -> &mut Self {
-        self.policy = format!(r#"{{"waves": [{CANARY}{canary}}}, {{"name": "rest"{rest}}}]{policy}}}"#);
-        self
-    }
-
-    fn on_failure(&mut self, action: &str) -> &mut Self {
-        self.waves("", "", &format!(r#", "onFailure": "{action}""#))
-    }
-
-    fn commit(&mut self, commit: u8, content: &'static str) -> &mut Self {
-        self.bundles.insert(WEB, content);
-        self.publish(commit)
-    }
-
-    fn publish(&mut self, commit: u8) -> &mut Self {
-        self.publish_with(commit, true)
-    }
-
-    /// Publishes other content for `web` that nobody has edited, as after an upgrade.
-    fn render_again(&mut self, commit: u8, content: &'static str) -> &mut Self {
-        self.bundles.insert(WEB, content);
-        self.publish_with(commit, false)
-    }
-
-    fn publish_with(&mut self, commit: u8, is_edited: bool) -> &mut Self {
-        self.bundles.values().chain(self.overrides.values()).for_each(|content| self.replica.add_bodies(content));
-        let desired = |(name, content): (&&str, &&str)| {
-            // A key is a cluster, or "BUNDLE in CLUSTER".
-            let own = |cluster: &str| self.overrides.get(format!("{name} in {cluster}").as_str());
-            let contents = CLUSTERS.map(|cluster| own(cluster).or(self.overrides.get(cluster)).unwrap_or(content));
-            let goal = contents.into_iter().zip(0..).filter(|(content, _)| !content.is_empty());
-            let goal = goal.map(|(content, cluster)| (pair(content), [cluster].into())).collect();
-            let policy = Some(Arc::new(serde_json::from_str(&self.policy).unwrap()));
-            let own = self.dependencies.iter().filter(|[dependent, _]| dependent == name);
-            let depends_on = own.map(|[_, dependency]| (*dependency).to_owned()).collect();
-            let desired = DesiredBundle { policy, goal, depends_on, ..Default::default() };
-            (
-                (*name).to_owned(),
-                publish::BundleUpdate::new(&self.fleet, name, &desired).with_edit(&self.fleet, is_edited),
-            )
-        };
-        let (bundles, gap) = (self.bundles.iter().map(desired).collect(), self.gap.clone());
-        let publish::Head::<DesiredBundle> { catalog, defects, held, unchanged, .. } = publish::Head::default();
-        let head = publish::Head {
-            source: "main".into(),
-            commit: id(commit),
-            bundles,
-            gap,
-            catalog,
-            defects,
-            held,
-            unchanged,
-        };
-        let before = std::mem::replace(&mut self.published_defects, self.defects.defects.clone());
-        let earlier = std::mem::take(&mut self.defects.earlier);
-        self.defects.earlier = publish::earlier_heads(&self.fleet, "main", &id(commit), &before, earlier);
-        for mut command in publish::publish_updates(&self.fleet, head) {
-            if let Command::Publish(publish) = &mut command {
-                publish::add_removed_commits(publish, &self.fleet, &std::mem::take(&mut self.force_pushed));
-            }
-            self.queue.push(command);
-        }
-        self.advance(0)
-    }
-
-    /// Defines what a content name stands for.
-    fn content(&mut self, name: &str, objects: &'static [&'static str]) -> &mut Content {
-        self.replica
-            .contents
-            .entry(pair(name).variant)
-            .or_insert(Content { objects: Some(objects), ..Content::default() })
-    }
-
-    /// Whether the clusters are assigned these contents of `web`; an empty one stands for no assignment.
-    fn assigns(&self, contents: [&str; 3]) -> bool {
-        let expected = contents.map(|content| (!content.is_empty()).then(|| pair(content)));
-        [0, 1, 2].map(|cluster| self.fleet.assigned(&self.fleet.bundles()[WEB], cluster)) == expected
-    }
-
-    /// Replaces the state with a backup, and lets these clusters report what they were assigned.
-    fn restore(&mut self, backup: Fleet, reporting: &[&str]) -> &mut Self {
-        let lost = std::mem::replace(&mut self.fleet, backup.recovered(self.unix_millis));
-        self.queue = ProposalQueue::new();
-        self.offline(&[]);
-        for name in reporting {
-            let known = &lost.clusters()[*name];
-            let run = lost.assigned(&lost.bundles()[WEB], known.number);
-            let differs = run != self.fleet.assigned(&self.fleet.bundles()[WEB], known.number);
-            let held = Vec::from_iter(differs.then(|| ResyncedBundle {
-                bundle: WEB.into(),
-                run,
-                permit: <_>::default(),
-                objects: None,
-            }));
-            self.apply(Command::Recount(ResyncedCluster {
-                cluster: (*name).into(),
-                session: 0,
-                generation: known.generation,
-                held,
-                gone: Vec::new(),
-                is_last: true,
-                returned: None,
-            }));
-        }
-        self
-    }
-
-    /// Publishes a commit with an error, which holds `bundle` if there is one.
-    fn defect(&mut self, commit: u8, bundle: Option<&str>, message: &str) -> &mut Self {
-        self.defect_with(commit, bundle, message, None)
-    }
-
-    fn defect_with(
-        &mut self,
-        commit: u8,
-        bundle: Option<&str>,
-        message: &str,
-        reason: Option<DefectReason>,
-    ) -> &mut Self {
-        let (file, bundle) = ("web.yaml".into(), bundle.map(str::to_owned));
-        self.gap = Some(UnrenderedGap { clusters: Bits::default(), only: bundle.clone() });
-        if let Some(bundle) = &bundle {
-            self.defects.since.entry(bundle.clone()).or_insert(self.unix_millis + 1);
-            self.replica
-                .defects
-                .insert(bundle.clone(), Defect { message: message.into(), reason, since_unix_millis: None });
-        }
-        self.defects.defects =
-            vec![catalog::Defect { file, line: 3, message: message.into(), bundle, note: false, reason }];
-        self.publish(commit)
-    }
-
-    fn report(&mut self, cluster: &str, bundle: &str, sync: Sync, health: Health) -> &mut Self {
-        self.report_with(cluster, bundle, (sync, health), |_| {})
-    }
-
-    fn report_with(
-        &mut self,
-        cluster: &str,
-        bundle: &str,
-        (sync, health): (Sync, Health),
-        edit: impl Fn(&mut Report),
-    ) -> &mut Self {
-        let known = &self.fleet.clusters()[cluster];
-        let pair = self.fleet.assigned(&self.fleet.bundles()[bundle], known.number);
-        let problem = ObjectProblem::new(None, false, "bad image".into());
-        let mut report = Report {
-            bundle: bundle.into(),
-            generation: known.generation,
-            variant: pair.map(|pair| pair.variant),
-            variables: pair.map(|pair| pair.variables).unwrap_or_default(),
-            sync: if pair.is_some() { sync } else { Sync::Removing },
-            health,
-            drifted: false,
-            suspended: false,
-            installed: true,
-            objects: u64::from(pair.is_some()),
-            problems: (health != Health::Healthy).then_some(problem).into_iter().collect(),
-            problems_more: 0,
-            release: Default::default(),
-            since_unix_millis: 0,
-        };
-        edit(&mut report);
-        self.replica.reports.insert((cluster.into(), bundle.into()), Arc::new(report.clone()));
-        self.queue.report(cluster.into(), known.session_id(), report);
-        self.advance(0)
-    }
-
-    fn healthy(&mut self, cluster: &str) -> &mut Self {
-        self.report(cluster, WEB, Sync::Applied, Health::Healthy)
-    }
-
-    /// Reports Degraded, and lets the deadline pass.
-    fn degrade(&mut self, cluster: &str) -> &mut Self {
-        self.report(cluster, WEB, Sync::Applied, Health::Degraded).advance(16)
-    }
-
-    /// Reports every assignment of the connected clusters as healthy, until the planner has nothing more to assign.
-    fn settle(&mut self) -> &mut Self {
-        for cluster in CLUSTERS.repeat(3) {
-            for name in self.fleet.bundles().keys().cloned().collect::<Vec<_>>() {
-                if self.fleet.bundles().contains_key(&name) && !self.replica.offline.contains(&cluster) {
-                    self.report(cluster, &name, Sync::Applied, Health::Healthy);
-                }
-            }
-        }
-        self
-    }
-
-    fn offline(&mut self, clusters: &[&'static str]) -> &mut Self {
-        self.replica.offline = clusters.to_vec();
-        let offline: roaring::RoaringBitmap = clusters.iter().map(|name| self.fleet.clusters()[*name].number).collect();
-        let connectivity = Connectivity { disconnected: offline.clone(), offline, ..Connectivity::default() };
-        self.queue.update_inputs(&self.fleet, connectivity, Arc::default(), Some(self.unix_millis / 60_000));
-        self.advance(0)
-    }
-
-    fn operate(&mut self, action: OperatorAction) -> &mut Self {
-        let request = format!("request-{}", self.fleet.revision());
-        assert!(self.queue.push_request(OperatorRequest {
-            groups: Vec::new(),
-            request,
-            actor: "ann".into(),
-            reason: "why".into(),
-            action
-        }));
-        self.advance(0)
-    }
-
-    fn act(&mut self, action: RolloutAction) -> &mut Self {
-        let goal = self.fleet.action_digest(&self.fleet.bundles()[WEB], &action);
-        self.operate(OperatorAction::Rollout { bundle: WEB.into(), goal, action })
-    }
-
-    fn roll_back(&mut self) -> &mut Self {
-        self.act(RolloutAction::RollBack {
-            to: self.fleet.find_rollback_target(&self.fleet.bundles()[WEB], "").unwrap(),
-        })
-    }
-
-    fn rewind(&mut self, commit: u8) -> &mut Self {
-        self.apply(Command::Rewind { source: "main".into(), commit: id(commit) })
-    }
-
-    fn ask(&self, query: &CommitQuery) -> Result<CommitStatus, CommitQueryError> {
-        commit_status(&self.fleet, &self.replica, |_| Some(self.defects.clone()), query)
-    }
-
-    fn status(&self, commit: u8) -> CommitStatus {
-        self.ask(&query(commit)).unwrap()
-    }
-}
-
-fn query(commit: u8) -> CommitQuery {
-    CommitQuery { commit: id(commit), ..CommitQuery::default() }
-}
-
-type Scenario = fn(&mut Hub) -> &mut Hub;
-
-const APPROVAL: &str = r#", "approval": "required""#;
-const SOAK: &str = r#", "soak": "10m""#;
-const WINDOW: &str = r#", "windows": [{"schedule": "0 2 * * *", "duration": "1h", "timezone": "UTC"}]"#;
-
-/// Each scenario, with the state of commit 2 and a part of its message.
-fn check(cases: &[(Scenario, CommitState, &str)]) {
-    let differences: Vec<String> = (cases.iter().enumerate())
-        .filter_map(|(at, (scenario, state, message))| {
-            let status = scenario(&mut Hub::new()).status(2);
-            let is_expected = status.state == *state && status.message.contains(message);
-            (!is_expected).then(|| format!("case {at}: expected {state:?} with {message:?}, got {status:?}"))
-        })
-        .collect();
-    assert!(differences.is_empty(), "{differences:#?}");
+    // The next commit has the change of one that was never rendered.
+    hub.goals.held.clear();
+    hub.goals.bundles.insert(WEB.into(), desired);
+    let next = hub.push("2");
+    let own = EarlierHead { commit: commit.clone(), is_unrendered: true, ..EarlierHead::default() };
+    let mut later = HeadDefects { defects: Vec::new(), earlier: vec![own] };
+    assert_eq!(state(&hub, &commit, &later), InProgress);
+    assert_eq!(state(hub.apply(), &commit, &later), Succeeded);
+    later.earlier[0].errors.push(error);
+    assert_eq!([&commit, &next].map(|commit| state(&hub, commit, &later)), [Failed, Succeeded]);
 }
 
 #[test]
-fn commit_waits_with_a_reason_until_everything_is_healthy() {
-    check(&[
-        (|hub| hub, Unknown, "has not seen this commit"),
-        (|hub| hub.publish(2), Succeeded, "healthy"),
-        (|hub| hub.commit(2, "two").healthy("a"), InProgress, "main/web: b is Pending (and 1 more cluster)"),
-        (|hub| hub.commit(2, "one/2"), InProgress, "a is Pending"),
-        (|hub| hub.commit(2, "two").settle(), Succeeded, "healthy"),
-        (|hub| hub.waves("", "", "").commit(2, "two").settle(), Succeeded, "healthy"),
-        (|hub| hub.waves("", APPROVAL, "").commit(2, "two").settle(), InProgress, "\"rest\" is waiting for approval"),
-        (|hub| hub.waves(SOAK, "", "").commit(2, "two").settle(), InProgress, "\"canary\" is soaking for 10m"),
-        (|hub| hub.waves("", SOAK, "").commit(2, "two").settle(), InProgress, "\"rest\" is soaking"),
-        (|hub| hub.waves("", SOAK, "").commit(2, "two").settle().advance(10), Succeeded, "healthy"),
-        (|hub| hub.waves("", WINDOW, "").commit(2, "two").settle(), InProgress, "maintenance window"),
-        (|hub| hub.waves("", "", "").commit(2, "two").act(RolloutAction::Pause), InProgress, "paused by ann: why"),
-        (
-            |hub| hub.waves("", "", "").commit(2, "two").report("a", WEB, Sync::Applied, Health::Degraded),
-            InProgress,
-            "bad image (a)",
-        ),
-        (|hub| hub.offline(&["c"]).commit(2, "two").settle(), InProgress, "1 cluster offline or not joined"),
-        (|hub| hub.rewind(2), InProgress, "rewrites the history"),
-        (|hub| hub.commit(2, "two").commit(3, "three").settle().rewind(2), InProgress, "rewrites the history"),
-        (
-            |hub| hub.defect_with(2, Some(WEB), "", Some(DefectReason::Rendering)),
-            InProgress,
-            "main/web is still being rendered",
-        ),
-        (|hub| hub.add_source("team").commit(2, "two").settle(), InProgress, "source team has not accepted"),
-        (
-            |hub| {
-                hub.gap = Some(UnrenderedGap { clusters: Bits::default(), only: Some("main/new".into()) });
-                hub.publish(2)
-            },
-            InProgress,
-            "not rendered yet",
-        ),
-    ]);
+fn a_failed_commit_stays_failed_after_its_fix() {
+    for (more, text) in
+        [("", "failed"), (r#", "onFailure": "rollback""#, "roll"), (r#", "onFailure": "continue""#, "(a)")]
+    {
+        let (mut hub, first) = start(&careful(more, ""));
+        let bad = hub.push("bad");
+        expect(hub.report("a", WEB, REJECTED), &bad, Failed, text);
+        let fix = hub.push("3");
+        expect(hub.apply().pass(60).apply(), &fix, Succeeded, "");
+        expect(&hub, &bad, Failed, "(a)");
+        expect(&hub, &first, Succeeded, "");
+    }
 }
 
 #[test]
-fn selected_cluster_is_not_finished_before_its_wave_has_soaked() {
-    let only_b = |hub: &Hub| hub.ask(&CommitQuery { selector: "name=b".parse().unwrap(), ..query(2) }).unwrap();
-    let mut hub = Hub::new();
-    hub.waves("", SOAK, "").commit(2, "two").healthy("a").healthy("b");
-    let status = only_b(&hub);
-    assert!(status.state == InProgress && status.message.contains("soaks for 10m once"), "{status:?}");
-    assert_eq!(only_b(hub.advance(10)).state, InProgress, "c can still fail the wave");
-    assert_eq!(only_b(hub.healthy("c")).state, InProgress);
-    assert_eq!(only_b(hub.advance(10)).state, Succeeded);
+fn a_failure_within_the_budget_fails_the_commit_in_that_cluster() {
+    let (mut hub, _) = start(r#"{"waves": [{}], "failureBudget": 1}"#);
+    let commit = hub.push("2");
+    hub.report("b", WEB, REJECTED).report("a", WEB, (Sync::Applied, Health::Healthy));
+    expect(&hub, &commit, Failed, "(b)");
+    expect_of(&hub, &within(&commit, "site=a"), Succeeded, "");
+    expect(hub.apply(), &commit, Succeeded, "");
 }
 
 #[test]
-fn cluster_that_has_just_reconnected_still_has_to_soak() {
-    let only_a = |hub: &Hub| hub.ask(&CommitQuery { selector: "name=a".parse().unwrap(), ..query(2) }).unwrap();
-    let mut hub = Hub::new();
-    hub.waves(SOAK, "", "").commit(2, "two").healthy("a").offline(&["a"]);
-    // The replica sees the connection before the leader plans with it.
-    hub.replica.offline.clear();
-    assert_eq!(only_a(&hub).state, InProgress, "{:?}", only_a(&hub));
-    assert_eq!(only_a(hub.offline(&[]).advance(10)).state, Succeeded);
+fn a_failing_cluster_is_named_while_it_has_time() {
+    let (mut hub, _) = start(&careful("", ""));
+    let commit = hub.push("2");
+    let status = expect(hub.report("a", WEB, (Sync::Applied, Health::Degraded)), &commit, InProgress, "");
+    assert_eq!(status.failing.unwrap().cluster, "a");
 }
 
 #[test]
-fn preview_starts_from_what_an_unfinished_rollout_left() {
-    let mut hub = Hub::new();
-    hub.waves(SOAK, "", "").commit(2, "two/x").settle();
-    hub.waves(r#", "approval": "required""#, "", "").commit(3, "two/y");
-    let all = changes::rollout_transitions(&hub.fleet, &hub.fleet.bundles()[WEB]);
-    let before: Vec<_> = all.iter().map(|one| one.before.unwrap()).collect();
-    assert_eq!(before, ["two/x", "one", "one"].map(pair));
+fn the_answer_follows_health_until_a_later_commit() {
+    let (mut hub, first) = start(AT_ONCE);
+    expect(hub.report("b", WEB, (Sync::Applied, Health::Degraded)), &first, Failed, "b");
+    hub.report("b", WEB, (Sync::Applied, Health::Healthy)).push("bad");
+    expect(hub.report("b", WEB, REJECTED).set_offline("c"), &first, Succeeded, "");
 }
 
 #[test]
-fn abort_keeps_its_actor_when_git_repeats_the_release() {
-    let mut hub = Hub::new();
-    hub.waves(SOAK, "", "").commit(2, "two").act(RolloutAction::Abort).overrides.insert("c", "two/x");
-    let bundle = &hub.publish(3).fleet.bundles()[WEB];
-    let rollout = bundle.rollout.as_ref().unwrap();
-    assert!(rollout.state.is_refused());
-    assert_eq!(rollout_holds::with_readable_state(bundle, rollout).state, bundle.past.rollouts().back().unwrap().state);
-}
-
-#[test]
-fn wave_names_the_absent_cluster_that_it_waits_for() {
-    let summary = |hub: &Hub| rollout_summaries(&hub.fleet, &hub.replica).remove(0);
-    let mut hub = Hub::new();
-    hub.waves(SOAK, "", "").offline(&["a"]).commit(2, "two");
-    let cause = "wave \"canary\" is waiting for a, which is offline; reconnect it, or run `drover rollout skip main/web \
-                 --cluster a`";
-    assert_eq!(
-        (summary(&hub).message.to_string(), summary(&hub).awaited_clusters),
-        (cause.into(), vec!["a".to_owned()])
+fn a_rollback_takes_a_success_back_and_holds_later_commits() {
+    let (mut hub, first) = start(AT_ONCE);
+    let commit = hub.push("2");
+    expect(hub.apply(), &commit, Succeeded, "");
+    expect(
+        hub.command(WEB, RolloutAction::RollBack { to: None }).apply(),
+        &commit,
+        Failed,
+        "rolled back by simulation",
     );
-    assert!(hub.status(2).message.contains(cause), "{}", hub.status(2).message);
-    // Once a cluster has tried the release, an offline one delays nothing.
-    hub.offline(&["b"]).settle().advance(10);
-    assert_eq!((&*summary(&hub).message, summary(&hub).awaited_clusters.len()), ("wave \"rest\" is running", 0));
+    let later = hub.push("3");
+    expect(&hub, &later, Failed, "not deployed, because an earlier release was rolled back");
+    expect(hub.command(WEB, RolloutAction::Unpin).apply(), &later, Succeeded, "");
+    expect(&hub, &first, Succeeded, "");
 }
 
 #[test]
-fn commit_fails_with_the_cause() {
-    check(&[
-        (|hub| hub.defect(2, Some(WEB), "invalid YAML"), Failed, "error in Git: web.yaml:3: invalid YAML"),
-        (|hub| hub.defect(2, None, "invalid YAML"), Failed, "invalid YAML"),
-        (|hub| hub.commit(2, "bad").degrade("b"), Failed, "main/web: bad image (b)"),
-        (|hub| hub.commit(2, "bad").report("b", WEB, Sync::Failed, Health::Unknown), Failed, "bad image (b)"),
-        (|hub| hub.degrade("b").publish(2), Failed, "bad image (b)"),
-        (|hub| hub.on_failure("pause").commit(2, "bad").degrade("a"), Failed, "bad image (a); wave \"canary\" failed"),
-        (
-            |hub| hub.on_failure("continue").commit(2, "bad").degrade("a").healthy("b").healthy("c"),
-            Failed,
-            "bad image (a)",
-        ),
-        (|hub| hub.on_failure("continue").commit(2, "bad").degrade("a").settle(), Succeeded, "healthy"),
-        (|hub| hub.on_failure("rollback").commit(2, "bad").degrade("a"), Failed, "bad image (a); being rolled back"),
-        (|hub| hub.on_failure("rollback").commit(2, "bad").degrade("a").settle(), Failed, "bad image (a); rolled back"),
-        (|hub| hub.waves("", "", "").commit(2, "two").act(RolloutAction::Abort), Failed, "aborted by ann: why"),
-        (
-            |hub| hub.waves("", "", "").commit(2, "two").settle().roll_back().settle(),
-            Failed,
-            "back by ann: why; pinned",
-        ),
-        (
-            |hub| hub.waves("", "", "").commit(2, "two").settle().roll_back().settle().act(RolloutAction::Unpin),
-            Failed,
-            "rolled back by ann: why",
-        ),
-        (
-            |hub| {
-                hub.on_failure("rollback").commit(2, "flaky").degrade("a").settle();
-                hub.act(RolloutAction::Retry { cluster: None }).settle()
-            },
-            Succeeded,
-            "healthy",
-        ),
-    ]);
+fn an_approval_or_a_pause_delays_a_commit_and_an_abort_fails_it() {
+    let (mut hub, _) = start(&careful("", r#", "approval": "required""#));
+    let commit = hub.push("2");
+    expect(hub.apply().pass(60), &commit, InProgress, "drover rollout approve");
+    expect(hub.command(WEB, RolloutAction::Pause).command(WEB, APPROVE), &commit, InProgress, "paused");
+    expect(hub.command(WEB, RolloutAction::Abort), &commit, Failed, "aborted by simulation");
 }
 
 #[test]
-fn later_commits_neither_hide_a_failure_nor_delay_a_success() {
-    check(&[
-        (|hub| hub.commit(2, "two").commit(3, "three"), InProgress, "Pending"),
-        (|hub| hub.commit(2, "two").commit(3, "three").settle(), Succeeded, "healthy"),
-        (|hub| hub.waves("", "", "").commit(2, "two").commit(3, "three").settle(), Succeeded, "healthy"),
-        (|hub| hub.waves("", "", "").commit(2, "two").settle().waves(APPROVAL, "", "").commit(3, "x"), Succeeded, ""),
-        (|hub| hub.waves(APPROVAL, "", "").commit(2, "one/2").commit(3, "one/3"), InProgress, "approval"),
-        (
-            |hub| hub.waves("", "", "").commit(2, "two").settle().commit(3, "x").settle().roll_back().settle(),
-            Succeeded,
-            "",
-        ),
-        (|hub| hub.on_failure("pause").commit(2, "two").commit(3, "bad").degrade("a"), Failed, "with a newer commit"),
-        (|hub| hub.commit(2, "two").settle().defect(3, Some(WEB), "invalid YAML"), Succeeded, "healthy"),
-        (|hub| hub.defect(2, Some(WEB), "invalid").defect(3, Some(WEB), "invalid"), Failed, "error in Git: web.yaml"),
-        (
-            |hub| hub.defect_with(2, Some(WEB), "", Some(DefectReason::Rendering)).defect(3, Some(WEB), "invalid"),
-            Failed,
-            "newer commit 33333333",
-        ),
-        (
-            |hub| {
-                hub.waves("", SOAK, "").commit(2, "two").settle().commit(3, "three");
-                hub.act(RolloutAction::Supersede).settle()
-            },
-            Succeeded,
-            "healthy",
-        ),
-    ]);
-    for on_failure in ["pause", "rollback", "continue"] {
-        // A new release, a revert, and both again for a change of variables only.
-        for (broken, fix) in [("bad", "fix"), ("bad", "one"), ("one/bad", "one/fix"), ("one/bad", "one")] {
-            let mut hub = Hub::new();
-            hub.on_failure(on_failure).commit(2, broken).degrade("a").healthy("b").healthy("c");
-            if on_failure == "rollback" {
-                hub.settle();
-            }
-            hub.commit(3, fix).settle();
-            let (case, broken) = (format!("{on_failure} {broken} {fix}"), hub.status(2));
-            assert!(broken.state == Failed && broken.message.contains("bad image (a)"), "{case}: {broken:?}");
-            assert_eq!(hub.status(3).state, Succeeded, "{case}: {:?}", hub.status(3));
-            assert_eq!(rollout_summaries(&hub.fleet, &hub.replica)[0].state, RolloutState::Succeeded, "{case}");
-            assert_ne!(metric_state(&hub.fleet, WEB, &hub.fleet.bundles()[WEB]), Some("failed"), "{case}");
-        }
+fn a_skipped_commit_succeeds_only_if_its_change_arrives() {
+    for (later, state, text) in
+        [("3+1", Succeeded, ""), ("2+2", Succeeded, ""), ("1+2", Failed, "reverted the change before it reached b")]
+    {
+        let (mut hub, _) = start(&careful("", r#", "approval": "required""#));
+        hub.push("1+1");
+        hub.apply().pass(60).command(WEB, APPROVE).apply();
+        let commit = hub.push("2+1");
+        hub.apply().pass(60).push(later);
+        expect_of(&hub, &within(&commit, "site=a"), Succeeded, "");
+        expect(hub.apply().pass(60).command(WEB, APPROVE).apply(), &commit, state, text);
     }
 }
 
 #[test]
-fn fix_that_is_queued_behind_a_rollback_is_in_progress() {
-    let mut hub = Hub::new();
-    hub.on_failure("rollback").commit(2, "bad").degrade("a").commit(3, "fix");
-    assert_eq!((hub.status(2).state, hub.status(3).state), (Failed, InProgress));
-    assert_eq!(hub.settle().status(3).state, Succeeded);
+fn the_revert_of_an_earlier_change_does_not_fail_a_commit() {
+    let (mut hub, _) = start(AT_ONCE);
+    hub.push("1+1");
+    let reverted = hub.apply().set_offline("c").push("2+1");
+    let kept = hub.apply().push("2+2");
+    hub.apply().push("1+2");
+    hub.apply().set_offline("").apply();
+    expect(&hub, &reverted, Failed, "before it reached c");
+    expect(&hub, &kept, Succeeded, "");
 }
 
 #[test]
-fn commit_waits_for_its_deletions() {
-    let mut hub = Hub::new();
-    hub.bundles.clear();
-    hub.publish(2);
-    let held = hub.status(2);
-    assert!(held.state == InProgress && held.message.contains("the deletion guard holds"), "{held:?}");
-    assert_eq!(rollout_summaries(&hub.fleet, &hub.replica)[0].state, RolloutState::Blocked);
-    let shown = hub_core::state::held_digest(&hub_core::state::held(&hub.fleet, &hub.fleet.bundles()[WEB]));
-    let removing = hub.operate(OperatorAction::ApproveDeletions { bundle: WEB.into(), shown }).status(2);
-    assert_eq!((removing.state, removing.deployments, removing.deployments_ready), (InProgress, 3, 0));
-    assert!(hub.settle().status(2).message.starts_with("no deployment matches"));
+fn a_force_push_fails_the_commit_that_it_removes() {
+    let (mut hub, _) = start(AT_ONCE);
+    let removed = hub.set_offline("c").push("2");
+    hub.apply().goals.removed_commits = vec![removed.clone()];
+    hub.push("3");
+    expect(hub.apply(), &removed, Failed, "a force-push removed the commit before it reached c");
+    expect_of(&hub, &within(&removed, "site=a"), Succeeded, "");
 }
 
 #[test]
-fn query_selects_clusters_and_bundles_and_tolerates_offline_clusters() {
-    let mut hub = Hub::new();
-    hub.offline(&["c"]).commit(2, "two").healthy("a").degrade("b");
-    let cases: [(&str, &str, u64, CommitState); 6] = [
-        ("name=a", "web", 0, Succeeded),
-        ("name=b", "main/web", 0, Failed),
-        ("name!=b", "web", 0, InProgress),
-        ("name!=b", "web", 1, Succeeded),
-        ("name=c", "web", 1, InProgress),
-        ("name=z", "web", 1, Failed),
-    ];
-    for (selector, bundle, max_offline, state) in cases {
-        let (bundles, parsed) = (vec![bundle.into()], selector.parse().unwrap());
-        let status = hub.ask(&CommitQuery { bundles, selector: parsed, max_offline, ..query(2) }).unwrap();
-        assert_eq!(status.state, state, "{selector} {max_offline}: {status:?}");
-    }
-    let all = hub.ask(&CommitQuery { commit: "2222222".into(), ..query(2) }).unwrap();
-    assert_eq!((all.deployments, all.deployments_ready, all.offline), (3, 1, 1));
-    assert_eq!((all.offline_clusters, all.source, all.commit), (vec!["c".to_owned()], "main".into(), id(2)));
-
-    hub.healthy("b").offline(&[]).settle().defect(3, Some("main/new"), "invalid YAML");
-    let of = |bundle: &str| hub.ask(&CommitQuery { bundles: vec![bundle.into()], ..query(3) }).map(|one| one.state);
-    assert_eq!((of("web"), of("new")), (Ok(Succeeded), Ok(Failed)));
-    assert!(matches!((of("wbe"), of("team/web")), (Err(CommitQueryError::NotFound(_)), Err(_))));
-    for commit in ["", "222222", "main-branch"] {
-        assert!(matches!(
-            hub.ask(&CommitQuery { commit: commit.into(), ..query(2) }),
-            Err(CommitQueryError::Invalid(_))
-        ));
-    }
-    assert_eq!(commit_status(&hub.fleet, &hub.replica, |_| None, &query(3)).unwrap().state, InProgress);
+fn a_later_failure_fails_a_commit_that_it_keeps_from_clusters() {
+    let (mut hub, _) = start(&careful("", ""));
+    let commit = hub.push("2");
+    hub.push("bad");
+    expect(hub.report("a", WEB, REJECTED), &commit, Failed, "with a newer commit");
 }
 
 #[test]
-fn summary_tells_trouble_from_success() {
-    let cases: [(Scenario, &str, &str, Option<&str>); 12] = [
-        (|hub| hub, "succeeded", "", None),
-        (|hub| hub.commit(2, "two"), "running", "a is Pending", None),
-        (|hub| hub.commit(2, "bad").degrade("a"), "failed", "bad image (a)", None),
-        (|hub| hub.defect(2, Some(WEB), "invalid YAML"), "blocked", "invalid YAML", None),
-        (
-            |hub| hub.waves("", "", "").offline(&["c"]).commit(2, "two").settle(),
-            "incomplete",
-            "1 cluster",
-            Some("done"),
-        ),
-        (|hub| hub.waves(APPROVAL, "", "").commit(2, "two"), "awaiting_approval", "canary", Some("approval")),
-        (|hub| hub.waves("", "", "").commit(2, "two").act(RolloutAction::Pause), "paused", "ann", Some("paused")),
-        (|hub| hub.waves("", "", "").commit(2, "two").act(RolloutAction::Abort), "aborted", "ann", Some("aborted")),
-        (
-            |hub| hub.waves("", "", "").commit(2, "two").settle().roll_back().settle(),
-            "rolled_back",
-            "ann",
-            Some("done"),
-        ),
-        (
-            |hub| hub.on_failure("rollback").commit(2, "bad").degrade("a"),
-            "rolling_back",
-            "bad image (a)",
-            Some("failed"),
-        ),
-        (
-            |hub| hub.on_failure("rollback").commit(2, "bad").degrade("a").settle(),
-            "rolled_back",
-            "bad image (a); rolled back",
-            Some("failed"),
-        ),
-        (
-            |hub| hub.on_failure("continue").commit(2, "bad").degrade("a").degrade("b").degrade("c"),
-            "failed",
-            "bad image (a and 2 more)",
-            Some("done"),
-        ),
-    ];
-    for (at, (scenario, state, message, metric)) in cases.into_iter().enumerate() {
-        let mut hub = Hub::new();
-        scenario(&mut hub);
-        let summary = rollout_summaries(&hub.fleet, &hub.replica).remove(0);
-        assert!(summary.state.as_str() == state && summary.message.contains(message), "case {at}: {summary:?}");
-        assert_eq!(metric_state(&hub.fleet, WEB, &hub.fleet.bundles()[WEB]), metric, "case {at}");
+fn a_commit_waits_for_all_stages_and_fails_with_one() {
+    let mut hub = TestHub::new();
+    hub.declare(WEB, "a", r#"{"waves": [{"soak": "1m"}]}"#);
+    hub.declare(PROD, "bc", AT_ONCE).promoted_from = Some(WEB.into());
+    hub.commit();
+    let in_prod = |commit: &str| CommitQuery { bundles: vec!["prod".into()], ..query(commit) };
+    let good = hub.apply().pass(60).apply().edit(PROD, "2").push("2");
+    expect_of(hub.apply(), &in_prod(&good), InProgress, "main/web");
+    expect(hub.pass(60).apply(), &good, Succeeded, "");
+    let only_dev = hub.push("bad");
+    expect_of(hub.report("a", WEB, REJECTED), &in_prod(&only_dev), Succeeded, "");
+    let bad = hub.edit(PROD, "worse").push("worse");
+    expect_of(hub.report("a", WEB, REJECTED), &in_prod(&bad), Failed, "that was in main/web");
+}
+
+#[test]
+fn a_commit_waits_for_its_removals_and_not_for_later_bundles() {
+    let (mut hub, first) = start(AT_ONCE);
+    hub.declare("main/other", "ab", AT_ONCE);
+    let added = hub.commit();
+    expect(&hub, &first, Succeeded, "");
+    assert_eq!(expect(hub.apply(), &added, Succeeded, "").deployments, 5);
+    hub.declare("main/other", "a", AT_ONCE);
+    let narrowed = hub.commit();
+    expect(&hub, &narrowed, InProgress, "main/other");
+    assert_eq!(expect(hub.apply(), &narrowed, Succeeded, "").deployments, 4);
+}
+
+#[test]
+fn a_commit_whose_release_is_forgotten_is_unknown() {
+    let (mut hub, first) = start(AT_ONCE);
+    for tag in 2..30 {
+        hub.push(&tag.to_string());
+        hub.apply();
     }
+    expect(&hub, &first, Unknown, "older than the bundle's history");
 }

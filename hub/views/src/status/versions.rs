@@ -4,6 +4,7 @@
 //!
 //! **Invariant:** no value that depends on a decrypted one enters the index, so a search cannot reveal it.
 
+mod applied;
 mod pattern;
 mod table;
 mod template;
@@ -14,12 +15,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use applied::applied_content;
 use hub_core::bodies::Bodies;
 use hub_core::state::Fleet;
 pub use pattern::ImagePattern;
 use roaring::RoaringBitmap;
 use table::VersionTable;
 
+use super::bundle_stage::BundleStage;
 use crate::limits;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,10 +108,10 @@ impl VersionIndex {
     /// Brings the selected bundles to the state of `axes`, which may be older than that of the last call.
     pub fn matrix<'a>(&'a mut self, axes: &'a Axes, bodies: &dyn Bodies) -> Matrix<'a> {
         let fleet = &axes.fleet;
-        self.tables.retain(|name, _| fleet.bundles().contains_key(&**name));
+        self.tables.retain(|name, _| BundleStage::of(fleet.delivery(), name).is_some());
         for (name, _) in &axes.bundles {
-            if let Some(bundle) = fleet.bundles().get(&**name) {
-                self.tables.entry(Arc::clone(name)).or_default().update(fleet, bundle, bodies);
+            if let Some(stage) = BundleStage::of(fleet.delivery(), name) {
+                self.tables.entry(Arc::clone(name)).or_default().update(fleet, stage, bodies);
             }
         }
         let mut unsynced = RoaringBitmap::new();
@@ -186,18 +189,9 @@ impl Matrix<'_> {
         listed.sort_by_key(|(is_partial, version, same)| (*is_partial, Reverse(same.len()), same.min(), *version));
         let versions = listed.into_iter().take(limits::CELL_VERSIONS_MAX).map(|(is_partial, version, same)| {
             let names = same.iter().filter_map(|cluster| self.axes.fleet.names().get(&cluster));
-            let idle = self
-                .axes
-                .fleet
-                .bundles()
-                .get(bundle)
-                .map(|bundle| {
-                    // A report is about the assignment, which is the partial version until it is applied.
-                    let applied = bundle.assignments.applied().current();
-                    let idle = &same & &bundle.reports.verdicts().with_idle_images.0;
-                    if is_partial { idle - applied } else { idle & applied }
-                })
-                .unwrap_or_default();
+            // A report is about the entry, which is the partial version until it is applied.
+            let idle = &same & &table.idle;
+            let idle = if is_partial { idle - &table.current } else { idle & &table.current };
             VersionCount {
                 not_running: idle.len(),
                 not_running_example: idle

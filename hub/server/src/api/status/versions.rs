@@ -5,10 +5,10 @@ use std::sync::Arc;
 use hub_core::bodies::Bodies;
 use hub_views::status::StatusSource;
 use hub_views::status::changes::{Transition, compare};
-use hub_views::status::versions::{Cell, Grouping, ImagePattern, VersionCount, VersionIndex};
+use hub_views::status::versions::{Cell, Grouping, ImagePattern, VersionCount, VersionIndex, applied_content};
 use parking_lot::Mutex;
+use proto_model::Digest;
 use proto_model::hook::Event;
-use proto_model::{Digest, Variables};
 use proto_wire::status as wire;
 use proto_wire::status::list_versions_request::GroupBy;
 use tonic::Status;
@@ -33,10 +33,6 @@ pub(crate) struct VersionQueries {
 impl Bodies for VersionQueries {
     fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
         self.bodies.get(digest)
-    }
-
-    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
-        self.bodies.variables(digest)
     }
 }
 
@@ -92,8 +88,8 @@ impl VersionQueries {
                 names::check_cluster(fleet, visible.as_ref(), cluster)?;
                 let number = fleet.clusters().get(cluster).map(|known| known.number);
                 let number = number.filter(|number| covered.as_ref().is_none_or(|covered| covered.contains(*number)));
-                let content = number.and_then(|number| fleet.applied_content(fleet.bundles().get(&name)?, number));
-                number.zip(content.map(|(pair, _)| pair)).ok_or_else(|| {
+                let content = number.and_then(|number| applied_content(fleet, &name, number));
+                number.zip(content).ok_or_else(|| {
                     Status::failed_precondition(format!(
                         "cluster {cluster} has not reported {name} as Applied; see `drover explain {cluster}`"
                     ))

@@ -5,31 +5,40 @@ use std::mem;
 use std::sync::Arc;
 
 use hub_core::bodies::Bodies;
-use hub_core::state::{Bundle, Column, Deployed, Fleet};
+use hub_core::state::Fleet;
+use hub_delivery::facts::{Bundle, Entries, Status};
 use hub_desired::goal::Pair;
+use hub_releases::facts::{Deployments, Union, places};
+use proto_model::Variables;
 use roaring::RoaringBitmap;
 
 use super::Version;
+use super::applied::{Applied, Deployed};
 use super::template::Templates;
+use crate::status::bundle_stage::BundleStage;
 
 /// A version is common if at least one in this many clusters has it.
 const COMMON_SHARE: usize = 32;
 
 #[derive(Default)]
 pub(super) struct VersionTable {
-    pub(super) applied: Column<Arc<Version>>,
+    pub(super) applied: BTreeMap<u32, Arc<Version>>,
     /// All clusters that have applied each common version, so that a query need not visit them.
     pub(super) common: Vec<(Arc<Version>, RoaringBitmap)>,
     /// Clusters that have a common version and no partial one.
     pub(super) only_common: RoaringBitmap,
     /// No list is empty or repeats the applied version.
-    pub(super) partial: Column<Vec<Arc<Version>>>,
-    /// Clusters that have applied their assignment and have not drifted.
+    pub(super) partial: BTreeMap<u32, Vec<Arc<Version>>>,
+    /// Clusters that have applied their entry.
+    pub(super) current: RoaringBitmap,
+    /// Those of them that have not drifted.
     pub(super) confirmed: RoaringBitmap,
+    /// Clusters in which no Pod runs one of the entry's images.
+    pub(super) idle: RoaringBitmap,
     /// Clusters with an incomplete version.
     pub(super) incomplete: RoaringBitmap,
     /// The state that the rows describe, with the fleet's epoch.
-    seen: (Arc<Bundle>, u64),
+    seen: (Bundle, Deployments, u64),
     /// Clusters whose row lacked a body.
     missing: RoaringBitmap,
     distinct: BTreeSet<Arc<Version>>,
@@ -39,32 +48,30 @@ pub(super) struct VersionTable {
 /// The inputs and the results of one update.
 struct Update<'a> {
     fleet: &'a Fleet,
-    bundle: &'a Bundle,
+    applied: Applied<'a>,
+    installed: RoaringBitmap,
     bodies: &'a dyn Bodies,
     known: BTreeMap<Deployed<'a>, Arc<Version>>,
 }
 
 impl VersionTable {
-    pub(super) fn update(&mut self, fleet: &Fleet, bundle: &Arc<Bundle>, bodies: &dyn Bodies) {
-        if self.seen.1 != fleet.epoch() || self.seen.0.past.charts() != bundle.past.charts() {
+    pub(super) fn update(&mut self, fleet: &Fleet, stage: BundleStage<'_>, bodies: &dyn Bodies) {
+        if self.seen.2 != fleet.epoch() {
             *self = Self::default();
         }
-        let (old, ..) = mem::replace(&mut self.seen, (Arc::clone(bundle), fleet.epoch()));
-        let mut stale = mem::take(&mut self.missing);
-        if !Arc::ptr_eq(&old, bundle) {
-            let applied = bundle.assignments.applied().current();
-            self.confirmed = applied - &bundle.reports.drifted().0;
-            stale |= (old.assignments.applied().current() ^ applied)
-                | (&old.reports.installed().0 ^ &bundle.reports.installed().0);
-            stale |= old.assignments.applied().changed_clusters(bundle.assignments.applied());
-            stale.extend(old.assigned().changed_keys(bundle.assigned()));
-            // The same pair may have returned with another commit.
-            stale.extend(old.reports.confirmed().changed_keys(bundle.reports.confirmed()));
-        }
+        let (bundle, trials) = (stage.bundle, &stage.app.deployments);
+        let (old_bundle, old_trials, _) = mem::replace(&mut self.seen, (bundle.clone(), trials.clone(), fleet.epoch()));
+        let moved =
+            old_trials.runs.difference(&trials.runs).all() | old_trials.previous.difference(&trials.previous).all();
+        let stale = mem::take(&mut self.missing) | changed_entries(&old_bundle, bundle) | places::clusters_of(&moved);
         if stale.is_empty() {
             return;
         }
-        let mut update = Update { fleet, bundle, bodies, known: BTreeMap::new() };
+        let (applied, installed) = (Applied::of(stage), bundle.with_status(Status::Installed));
+        self.current.clone_from(&applied.current);
+        self.confirmed = &applied.current - bundle.with_status(Status::Drifted);
+        self.idle = bundle.with_status(Status::IdleImages);
+        let mut update = Update { fleet, applied, installed, bodies, known: BTreeMap::new() };
         stale.iter().for_each(|cluster| self.derive(&mut update, cluster));
         drop(update);
         self.common.clear();
@@ -92,15 +99,13 @@ impl VersionTable {
     }
 
     fn derive(&mut self, update: &mut Update<'_>, cluster: u32) {
-        let (fleet, bundle) = (update.fleet, update.bundle);
-        let applied = match fleet.applied_content(bundle, cluster) {
+        let applied = match update.applied.complete(cluster) {
             Some(content) => Some(self.version(update, cluster, content)),
             // It was installed before an upgrade or a recovery of the hub.
-            None => bundle.reports.installed().contains(cluster).then(|| self.unknown("")),
+            None => update.installed.contains(cluster).then(|| self.unknown("")),
         };
-        let partial = fleet.delivery().partial_content(bundle, cluster).into_iter();
+        let partial = update.applied.partial(cluster).into_iter();
         let mut partial: BTreeSet<_> = partial.map(|content| self.version(update, cluster, content)).collect();
-        partial.extend(bundle.assignments.applied().is_truncated(cluster).then(|| self.unknown("")));
         partial.retain(|version| Some(version) != applied.as_ref());
         if applied.iter().chain(&partial).any(|version| version.is_incomplete) {
             self.incomplete.insert(cluster);
@@ -118,25 +123,31 @@ impl VersionTable {
     fn version<'a>(&mut self, update: &mut Update<'a>, cluster: u32, content: Deployed<'a>) -> Arc<Version> {
         self.read(update, content).unwrap_or_else(|| {
             self.missing.insert(cluster);
-            self.unknown(content.1)
+            self.unknown(content.commit)
         })
     }
 
-    fn read<'a>(&mut self, update: &mut Update<'a>, (pair, commit): Deployed<'a>) -> Option<Arc<Version>> {
+    fn read<'a>(&mut self, update: &mut Update<'a>, content: Deployed<'a>) -> Option<Arc<Version>> {
+        let Deployed { pair, commit, chart } = content;
         if update.fleet.lost().contains_key(&pair) {
             return None;
         }
         let template = self.templates.get(&pair.variant, update.bodies)?;
         // Most variables are not in images, so one result serves every table.
         let needs_table = template.has_variables() && pair.has_variables();
-        let key = (if needs_table { pair } else { Pair { variables: pair.variant, ..pair } }, commit);
+        let key =
+            if needs_table { content } else { Deployed { pair: Pair { variables: pair.variant, ..pair }, ..content } };
         if let Some(known) = update.known.get(&key) {
             return Some(Arc::clone(known));
         }
-        let variables = if needs_table { update.bodies.variable_table(&pair.variables)? } else { Arc::default() };
+        let variables = if needs_table {
+            Variables::decode(&update.bodies.body(&pair.variables)?).ok()?
+        } else {
+            Variables::default()
+        };
         let mut version = template.version(&variables, commit);
-        if let Some(chart) = update.bundle.past.charts().get(&pair.variant) {
-            version.charts = Box::new([chart.as_str().into()]);
+        if !chart.is_empty() {
+            version.charts = Box::new([chart.into()]);
         }
         let version = self.share(version);
         update.known.insert(key, Arc::clone(&version));
@@ -154,4 +165,15 @@ impl VersionTable {
             version
         })
     }
+}
+
+/// The clusters whose entry, or the report on it, differs.
+fn changed_entries(old: &Bundle, new: &Bundle) -> RoaringBitmap {
+    let none = Entries::default();
+    let names = BTreeSet::from_iter(old.entries.keys().chain(new.entries.keys()));
+    let changed = names.into_iter().map(|name| {
+        let [old, new] = [old, new].map(|bundle| bundle.entries.get(name).unwrap_or(&none));
+        old.released.differences(&new.released) | old.status.difference(&new.status).all()
+    });
+    changed.union()
 }
