@@ -9,20 +9,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::leader::proposals::ProposalQueue;
-use hub_core::planner::Connectivity;
-use hub_core::planner::Maintenance;
-use hub_core::planner::facts::InMemoryFacts;
-use hub_core::publish::{self, DesiredBundle, Head};
+use hub_core::inputs::{Connectivity, Maintenance};
+use hub_core::leader::proposals::{Facts, ProposalQueue};
+use hub_core::publish;
 use hub_core::state::Fleet;
-use hub_core::state::command::{Command, Token};
-use hub_desired::desired::VariantMeta;
+use hub_core::state::command::{Command, Publish, Token};
+use hub_delivery::facts::Status;
+use hub_delivery::{Bodies, Desired, Inputs, SourceGoals};
 use hub_desired::goal::Pair;
+use hub_desired::source::catalog::DurationSpec;
 use hub_desired::source::catalog::spec::{RolloutPolicySpec, Window};
-use hub_desired::source::catalog::{DurationSpec, Guard};
 use hub_server::limits;
-use proto_model::variant::Settings;
-use proto_model::{Digest, Health, Report, Sync, Variables};
+use proto_model::{Digest, Health, Report, Sync, Variables, Variant};
 use roaring::RoaringBitmap;
 
 use crate::show;
@@ -88,7 +86,7 @@ pub(crate) fn run() -> Result<()> {
 struct PlannerBench {
     fleet: Fleet,
     queue: ProposalQueue,
-    facts: InMemoryFacts,
+    facts: Store,
     after: Pair,
     bundles: usize,
     /// The number of them that the next commit changes.
@@ -97,7 +95,7 @@ struct PlannerBench {
     maintenance: Arc<Maintenance>,
     /// Milliseconds since the start.
     now: u64,
-    /// The time spent applying entries, and their encoded size.
+    /// The time spent applying entries.
     applying: Duration,
 }
 
@@ -111,12 +109,34 @@ fn nightly_windows(clusters: &RoaringBitmap) -> Maintenance {
     (0..ZONES).map(night).collect()
 }
 
-fn pair(facts: &mut InMemoryFacts, name: &str) -> Pair {
-    let variables = Variables::default();
-    let pair = Pair { variant: Digest::of(name.as_bytes()), variables: variables.digest() };
-    facts.add_variant(pair.variant, VariantMeta::new(&Settings::default(), Vec::new()));
-    facts.add_variables(pair.variables, Arc::new(variables));
-    pair
+#[derive(Default)]
+struct Store(BTreeMap<Digest, Arc<[u8]>>);
+
+impl Store {
+    fn add(&mut self, body: Vec<u8>) -> Digest {
+        let digest = Digest::of(&body);
+        self.0.insert(digest, body.into());
+        digest
+    }
+}
+
+impl Bodies for Store {
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.0.get(digest).cloned()
+    }
+}
+
+impl Facts for Store {}
+
+/// All bundles can have it, because they may share a Namespace.
+fn pair(facts: &mut Store, name: &str) -> Pair {
+    let metadata = serde_json::json!({"name": "bench", "labels": {"release": name}});
+    let object = serde_json::json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
+    let objects = vec![facts.add(object.to_string().into_bytes())];
+    Pair {
+        variant: facts.add(Variant { objects, ..Variant::default() }.encode()),
+        variables: Variables::default().digest(),
+    }
 }
 
 fn bundle(number: usize) -> String {
@@ -126,7 +146,7 @@ fn bundle(number: usize) -> String {
 impl PlannerBench {
     /// Creates a fleet in which every bundle is deployed.
     fn new(clusters: usize, bundles: usize) -> Result<Self> {
-        let mut facts = InMemoryFacts::default();
+        let mut facts = Store::default();
         let (before, after) = (pair(&mut facts, "before"), pair(&mut facts, "after"));
         let (fleet, waiting) = (Fleet::new("bench"), ProposalQueue::new());
         let mut bench = Self {
@@ -146,8 +166,8 @@ impl PlannerBench {
         bench.publish("before", before, None);
         bench.settle()?;
         for name in (0..bundles).map(bundle) {
-            let assigned = bench.fleet.bundles().get(&name).map_or(0, |bundle| bundle.assigned().len());
-            ensure!(assigned == clusters, "{name} is assigned to {assigned} of {clusters} clusters");
+            let assigned = bench.fleet.bundle(&name).map_or(0, |bundle| bundle.assigned().len());
+            ensure!(assigned == clusters as u64, "{name} is assigned to {assigned} of {clusters} clusters");
             bench.report_healthy(&name, &bench.all(), before)?;
             bench.settle()?;
         }
@@ -190,11 +210,14 @@ impl PlannerBench {
     }
 
     fn publish(&mut self, commit: &str, pair: Pair, policy: Option<Arc<RolloutPolicySpec>>) {
-        let wanted = DesiredBundle { policy, goal: vec![(pair, self.all())], ..DesiredBundle::default() };
-        let bundles = (0..self.released).map(|number| (bundle(number), wanted.clone())).collect();
-        let held = (self.released..self.bundles).map(bundle).collect();
-        let head = Head { source: SOURCE.into(), commit: commit.into(), bundles, held, ..Head::default() };
-        publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.queue.push(command));
+        let policy = policy.unwrap_or_else(|| Arc::new(RolloutPolicySpec::single_wave()));
+        let mut desired =
+            Desired { policy, inputs: Inputs { is_edited: true, ..Inputs::default() }, ..Desired::default() };
+        desired.wanted.set(&self.all(), Some(pair));
+        let bundles = (0..self.released).map(|number| (bundle(number), desired.clone())).collect();
+        let unchanged = (self.released..self.bundles).map(bundle).collect();
+        let publish = Publish { source: SOURCE.into(), commit: commit.into(), ..Publish::default() };
+        self.queue.push_publication(publish, SourceGoals { bundles, unchanged, ..SourceGoals::default() }.into());
     }
 
     fn settle(&mut self) -> Result<()> {
@@ -206,10 +229,9 @@ impl PlannerBench {
         let mut elapsed = Duration::ZERO;
         loop {
             let start = Instant::now();
-            let next = self.queue.next(&self.fleet, &self.facts, &Guard::default(), START_UNIX_MILLIS + self.now);
+            let next = self.queue.next(&self.fleet, &self.facts, START_UNIX_MILLIS + self.now);
             elapsed += start.elapsed();
             let Some(next) = next else { return Ok(elapsed) };
-            ensure!(next.invalid_moves.is_empty(), "invalid plan: {:?}", next.invalid_moves);
             let start = Instant::now();
             self.fleet.apply(&next.entry).map_err(|refused| anyhow::anyhow!("refused: {refused}"))?;
             self.applying += start.elapsed();
@@ -222,8 +244,7 @@ impl PlannerBench {
 
     /// Clusters that were assigned a bundle's new release and have not reported on it.
     fn updating_clusters(&self, name: &str) -> RoaringBitmap {
-        let rollout = self.fleet.bundles().get(name).and_then(|bundle| bundle.rollout.as_ref());
-        rollout.into_iter().flat_map(|rollout| rollout.unhealthy.keys().copied()).collect()
+        self.fleet.bundle(name).map(|bundle| bundle.with_status(Status::Fresh)).unwrap_or_default()
     }
 
     fn report_healthy(&mut self, name: &str, clusters: &RoaringBitmap, on: Pair) -> Result<()> {

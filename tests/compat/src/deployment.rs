@@ -78,7 +78,7 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
         (Format::ReplicaToken, fleet.drover(&["hub", "add"])?.trim().into()),
         (Format::LockFile, fs::read(fleet.repo.dir().join("drover.lock"))?),
         crate::records::encrypted_file()?,
-        (Format::PlannerInputs, hub_core::planner::PlannerInputs::default().encode()),
+        (Format::PlannerInputs, hub_core::inputs::PlannerInputs::default().encode()),
     ];
     samples.extend(admin_messages(&fleet)?);
     issue_api_tokens(&fleet)?;
@@ -276,10 +276,10 @@ async fn stored(fleet: &Fleet) -> Result<Json> {
 }
 
 fn goals(state: &State) -> Json {
-    let pairs = |bundle: &hub_core::state::Bundle| -> Json {
-        bundle.goal().keys().map(|cluster| json!(state.goal(bundle, *cluster))).collect()
+    let pairs = |wanted: &hub_delivery::facts::Pairs| -> Json {
+        wanted.clusters().iter().map(|cluster| json!(wanted.get(cluster))).collect()
     };
-    state.bundles().iter().map(|(name, bundle)| (name.clone(), pairs(bundle))).collect()
+    state.bundles().map(|(name, bundle)| (name.to_owned(), pairs(&bundle.wanted))).collect()
 }
 
 fn read_machine(hub_dir: &Path) -> Result<FleetMachine> {

@@ -2,6 +2,7 @@
 //! `README.md` lists the fixtures and explains how to add a release.
 
 pub mod baseline;
+mod delivery_log;
 pub mod deployment;
 pub mod host_records;
 pub mod interface;

@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use hub_core::planner::PlannerInputs;
-use hub_core::state::command::Receipt;
+use hub_core::inputs::PlannerInputs;
 use hub_desired::desired::lock::Lock;
 use hub_desired::removals::Identities;
 use hub_desired::source::catalog::Catalog;
@@ -47,7 +46,7 @@ pub enum Format {
     AdminResponse,
     HostRuns,
     Release,
-    /// A spoke's record of them, with receipts that are not sealed.
+    /// A spoke's record of what an earlier hub has given it to keep.
     Receipts,
 }
 
@@ -77,13 +76,7 @@ fn round_trip(format: &Format, bytes: &[u8]) -> Result<(Vec<u8>, Option<Digest>)
         }
         Format::HostRuns => (RunRecord::decode(bytes, "main/tills", Now::default())?.encode(), None),
         Format::Release => (ReleaseRecord::decode(bytes).context("unreadable")?.encode(), None),
-        Format::Receipts => {
-            let mut record: receipts::Record = serde_json::from_slice(bytes)?;
-            for one in record.receipts.values_mut() {
-                one.sealed = Receipt::decode(&one.sealed).context("unreadable")?.encode();
-            }
-            (serde_json::to_vec(&record)?, None)
-        }
+        Format::Receipts => (json::<receipts::Record>(bytes)?, None),
         Format::Report => (json::<Report>(bytes)?, Some(serde_json::from_slice::<Report>(bytes)?.digest())),
         Format::Variant => Variant::decode(bytes).map(|variant| (variant.encode(), Some(variant.digest())))?,
         Format::Variables => Variables::decode(bytes).map(|table| (table.encode(), Some(table.digest())))?,

@@ -14,11 +14,13 @@ use syn::{Attribute, Expr, ExprLit, Fields, Lit, Meta, Token};
 
 const FILE: &str = "serde-names.txt";
 /// `hub/git` and `hub/render` serialize only for child processes of the same binary.
-const CRATES: [&str; 10] = [
+const CRATES: [&str; 12] = [
     "proto/model",
     "proto/sops",
     "proto/wire",
     "hub/core",
+    "hub/delivery",
+    "hub/releases",
     "hub/raft",
     "hub/server",
     "hub/cli",

@@ -3,28 +3,21 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use ciborium::Value;
-use hub_core::publish;
-use hub_core::state::backfill::{Backfill, GoalId, Newcomer};
 use hub_core::state::command::{
-    BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, FreezeAction, FreezeCommand, MovedOperator,
+    Backfill, BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, FreezeAction, FreezeCommand, MovedOperator,
     OperatorAction, OperatorRequest, PreviousCa, ProvisionToken, RestoreFinding, SealedCa, Token, TokenOrigin,
 };
 use hub_core::state::notifications::{
-    Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
+    Change, Message, Notify, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
 };
-use hub_core::state::rollout::Rollout;
-use hub_core::state::{Bundle, Fleet, GateResult, GateVerdict, PrepullRecord, PrepullUpdate, SessionId};
-use hub_desired::goal::{Bits, Pair, SiteDependency};
+use hub_core::state::{Fleet, SessionId};
+use hub_desired::goal::{Bits, Pair};
 use hub_desired::source::catalog::spec::EventType;
-use hub_desired::waves::WaveGroup;
 use proto_model::Digest;
 use proto_model::delta::ToHub;
-use proto_model::live_fields::{FieldDefinition, ObjectPattern};
-use proto_model::prepull::{Cause, Problem, Progress};
 use spoke_core::ledger::inventory::Inventory;
 use spoke_core::ledger::release::ReleaseRecord;
 use tests_sim::Settings;
@@ -65,10 +58,8 @@ pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
         tests_sim::observe(Settings { seed, bug: None, is_traced: false }, observer);
     }
     let Collected { mut logs, samples, last, .. } = collected.take();
-    logs.push(metric_gate_commands()?);
-    logs.push(prepull_commands()?);
+    logs.push(crate::delivery_log::record()?);
     logs.push(provision_commands()?);
-    logs.push(host_commands()?);
     logs.push(unsimulated_commands(last.context("the simulation applied no entry")?)?);
     Ok((logs, samples))
 }
@@ -85,7 +76,6 @@ fn notification_changes(source: &str, commit: &str) -> Vec<Change> {
     };
     let (state, superseded) = (StatusState::Pending, vec![(commit.clone(), 1)]);
     let statuses = ReportedStatuses { receiver: "git".into(), head: commit.clone(), state, superseded };
-    let goal = ReportedGoal { content: Digest::of(b"fixture"), end: 1, clusters: 1 };
     let head =
         ReportedSource { commit: commit.clone(), at_unix_millis: 1, defects: Digest::of(b"fixture"), defective: 1 };
     vec![
@@ -93,66 +83,12 @@ fn notification_changes(source: &str, commit: &str) -> Vec<Change> {
         queue(Subject::Defects),
         queue(Subject::Status { state, context: "drover/main/git".into() }),
         Change::Source(source.clone(), Some(head)),
-        Change::Bundle(bundle, Some(ReportedRollout { goal: Some(goal), ..ReportedRollout::default() })),
+        Change::Bundle(
+            bundle,
+            Some(ReportedRollout { earlier: vec![ReportedRollout::default()], ..ReportedRollout::default() }),
+        ),
         Change::Statuses((source.clone(), "main/git".into()), Some(statuses)),
     ]
-}
-
-/// A cluster whose pull fails, succeeds, and is forgotten.
-fn prepull_commands() -> Result<Log> {
-    let policy = serde_json::from_value(serde_json::json!({"waves": [{"prepull": true}]}))?;
-    let (mut fleet, mut bundle) = (Fleet::new("fixture"), Bundle::new());
-    let goal = Pair { variant: Digest::of(b"fixture"), variables: Digest::default() };
-    bundle.edit_for_test().goal.insert(0, fleet.edit_for_test().pairs.intern(goal));
-    bundle.rollout = Some(Arc::new(Rollout::new(1, Digest::default(), Digest::default(), policy)));
-    fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
-    let mut log = Log::new(&fleet);
-    let record = |problem: Option<Problem>| {
-        let is_ready = problem.is_none();
-        let progress = Progress { pulled: is_ready.into(), total: 1, problem, note: "fixture".into() };
-        Some(PrepullRecord { progress, is_ready, is_late: !is_ready })
-    };
-    for record in [record(Some(Problem::new(Cause::Denied, "web:1", "fixture"))), record(None), None] {
-        let updates = vec![PrepullUpdate { cluster: 0, rollout: 1, goal: Some(goal), record }];
-        let commands = vec![Command::Prepull { bundle: "main/web".into(), updates }];
-        let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands };
-        fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
-        log.push(&entry, &fleet);
-    }
-    Ok(log)
-}
-
-/// A gated wave that lacks data, passes, and then fails.
-fn metric_gate_commands() -> Result<Log> {
-    let policy = serde_json::json!({
-        "prometheus": {"url": "https://metrics.example.com", "credentials": "metrics", "tenant": "shops"},
-        "waves": [{"soak": "5m", "metrics": [{"name": "errors", "query": "errors", "min": 0, "max": 0.1}]}],
-    });
-    let mut rollout = Rollout::new(1, Digest::default(), Digest::default(), serde_json::from_value(policy)?);
-    rollout.current = Some(WaveGroup::default());
-    rollout.members.0.insert(0);
-    rollout.moved.0.insert(0);
-    let (mut fleet, mut bundle) = (Fleet::new("fixture"), Bundle::new());
-    let pair =
-        fleet.edit_for_test().pairs.intern(Pair { variant: Digest::of(b"fixture"), variables: Digest::default() });
-    bundle.edit_for_test().goal.insert(0, pair);
-    bundle.edit_for_test().assigned.insert(0, pair);
-    bundle.rollout = Some(Arc::new(rollout));
-    fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
-    let mut log = Log::new(&fleet);
-    for verdict in [
-        GateVerdict::NoData { since_millis: 0, reason: "fixture".into() },
-        GateVerdict::Passed { at_millis: 1 },
-        GateVerdict::Failed { reason: "fixture".into() },
-    ] {
-        let result = GateResult { bundle: "main/web".into(), rollout: 1, group: WaveGroup::default(), verdict };
-        let commands = vec![Command::Pass(1_000), Command::MetricGate(result)];
-        let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands };
-        let entry = fleet.decide(entry);
-        fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
-        log.push(&entry, &fleet);
-    }
-    Ok(log)
 }
 
 /// A management cluster that replaces an unused token, and a cluster that joins with the second one.
@@ -176,47 +112,6 @@ fn provision_commands() -> Result<Log> {
     let manager = [Command::Token(token("t1", "mgmt")), enrol("mgmt", "t1")];
     for command in manager.into_iter().chain([provision("t2", 2), provision("t3", 3), enrol("shop", "t3")]) {
         let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands: vec![command] };
-        fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
-        log.push(&entry, &fleet);
-    }
-    Ok(log)
-}
-
-/// A host spoke connects, and a bundle that depends on a host bundle is published.
-fn host_commands() -> Result<Log> {
-    let (cluster, backend, digest) =
-        ("tills".to_owned(), proto_model::ansible::Backend::Ansible, Digest::of(b"fixture"));
-    let (names, labels) = (vec![cluster.clone()], [("site".to_owned(), "berlin".to_owned())].into());
-    let token = Token { id: "t".into(), secret: digest, names, labels, uses: 1, expires_unix_millis: u64::MAX };
-    let (url, reference) = ("https://git.example.com/fleet.git".into(), "main".into());
-    let site_dependencies = vec![SiteDependency { bundle: "main/tills".into(), label: "site".into(), backend }];
-    let goal = vec![(Pair { variant: digest, variables: digest }, [0].into())];
-    let bundles =
-        [("main/web".to_owned(), publish::DesiredBundle { site_dependencies, goal, ..<_>::default() })].into();
-    let head = publish::Head { source: "main".into(), commit: "0".repeat(40), bundles, ..<_>::default() };
-    let mut fleet = Fleet::new("fixture");
-    let commands = [
-        Command::Source { source: "main".into(), url, reference, path: String::new(), verified: false },
-        Command::LiveFields {
-            bundle: "main/web".into(),
-            fields: vec![FieldDefinition::new(
-                "expires",
-                ObjectPattern::named("Certificate", "*"),
-                "object.status.notAfter",
-            )]
-            .into(),
-        },
-        Command::Token(token),
-        Command::Enrol { cluster: cluster.clone(), token: "t".into(), key: digest },
-        Command::Attach { cluster, session: 1, presented: 0, uid: "fixture".into(), incarnation: 0, backend },
-    ];
-    let mut log = Log::new(&fleet);
-    for mut command in commands.into_iter().chain(publish::publish(&fleet, &head)) {
-        if let Command::Publish(publish) = &mut command {
-            publish.bundles.iter_mut().for_each(|head| head.chart = "web-1.0.0".into());
-        }
-        let entry = Entry { parent: fleet.revision(), at_unix_millis: 0, commands: vec![command] };
-        let entry = fleet.decide(entry);
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }
@@ -258,6 +153,7 @@ fn unsimulated_commands(fleet: Fleet) -> Result<Log> {
             actor: "admin".into(),
             reason: "fixture".into(),
             action: deed,
+            answer: None,
         })
     };
     let source = |source: &str| Command::Source {
@@ -305,7 +201,6 @@ fn unsimulated_commands(fleet: Fleet) -> Result<Log> {
         operator(OperatorAction::RemoveCluster(cluster)),
         Command::Skipped { source: name.clone(), head: commit.clone(), commits: vec!["1".repeat(40)] },
         Command::Rendered { renderings: vec![(digest, digest)] },
-        Command::Fill { bundle: "main/none".into(), pairs: vec![(0, Pair { variant: digest, variables: digest })] },
         backfill(digest),
         Command::Collect { renderings: vec![digest] },
         Command::Rewind { source: name.clone(), commit: commit.clone() },
@@ -322,7 +217,6 @@ fn log_of(mut fleet: Fleet, commands: impl Iterator<Item = Command>) -> Result<L
     let mut log = Log::new(&fleet);
     for command in commands {
         let entry = Entry { parent: fleet.revision(), at_unix_millis: fleet.at_unix_millis(), commands: vec![command] };
-        let entry = fleet.decide(entry);
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }
@@ -437,11 +331,7 @@ fn profile(cluster: &str, session: SessionId) -> Command {
 
 fn backfill(digest: Digest) -> Command {
     let pair = Pair { variant: digest, variables: digest };
-    Command::Backfill(Backfill {
-        bundle: "main/none".into(),
-        goals: vec![GoalId::Revision(digest), GoalId::Candidate(1)],
-        newcomers: vec![Newcomer { cluster: 0, latest: pair, pairs: vec![Some(pair), None] }],
-    })
+    Command::Backfill(Backfill { bundle: 0, release: (0, 0), pairs: vec![(Some(pair), Bits([0].into()))] })
 }
 
 fn age_recipients(cluster: &str, session: SessionId) -> Command {

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use hub_delivery::{Delivery, Row};
 use hub_desired::goal::{Bits, Pair};
 use hub_migrate::OldFleet;
-use hub_releases::facts::{Cluster, places};
+use hub_releases::facts::{Cause, Cluster, places};
 use proto_model::Permit;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 /// By the name of the bundle and the cluster: the pair, the permit and the generation.
 type Entries = BTreeMap<(String, Cluster), (Option<Pair>, Permit, u64)>;
@@ -32,6 +33,14 @@ struct StoredBundle {
     unseen: BTreeMap<Cluster, u64>,
     #[serde(default)]
     told: BTreeMap<Cluster, u64>,
+    goal: BTreeMap<Cluster, u32>,
+    pinned: Option<IgnoredAny>,
+    rollout: Option<StoredRollout>,
+}
+
+#[derive(Deserialize)]
+struct StoredRollout {
+    number: u64,
 }
 
 /// Returns the converted state, once it has passed all checks.
@@ -39,7 +48,9 @@ pub fn convert_and_check(old: &OldFleet) -> Delivery {
     let mut snapshot = Vec::new();
     old.write(&mut snapshot).unwrap();
     let delivery = old.delivery();
-    assert_eq!(new_entries(&delivery), old_entries(&snapshot));
+    let stored: StoredFleet = ciborium::from_reader(&snapshot[1..]).unwrap();
+    assert_eq!(new_entries(&delivery), old_entries(&stored));
+    assert_decisions_are_kept(&stored, &delivery);
     assert_rules_know_entries(&delivery);
     assert!(reloaded(&delivery) == delivery, "the state does not survive its rows");
     // One replica has replayed the log, and another has started from a snapshot.
@@ -57,10 +68,9 @@ pub fn reloaded(delivery: &Delivery) -> Delivery {
     replica
 }
 
-fn old_entries(snapshot: &[u8]) -> Entries {
-    let fleet: StoredFleet = ciborium::from_reader(&snapshot[1..]).unwrap();
+fn old_entries(fleet: &StoredFleet) -> Entries {
     let mut all = Entries::new();
-    for (name, bundle) in fleet.bundles {
+    for (name, bundle) in &fleet.bundles {
         for cluster in bundle.assigned.keys().copied().chain(&bundle.removing.0) {
             let pair = bundle.assigned.get(&cluster).map(|number| fleet.pairs.by_number[number]);
             let permit = bundle.permits.get(&cluster).cloned().unwrap_or_default();
@@ -79,6 +89,29 @@ fn new_entries(delivery: &Delivery) -> Entries {
         }
     }
     all
+}
+
+/// Each bundle's goal is in one of its releases, and its pin and its rollout are still there.
+fn assert_decisions_are_kept(fleet: &StoredFleet, delivery: &Delivery) {
+    for (name, old) in fleet.bundles.iter().filter(|(_, old)| !old.goal.is_empty()) {
+        let bundle = delivery.named(name).unwrap_or_else(|| panic!("{name} is gone"));
+        let Some(home) = bundle.spec.home.filter(|_| bundle.spec.name == *name) else { continue };
+        let app = &delivery.rules.applications[home.app];
+        for (cluster, number) in &old.goal {
+            let (pair, place) =
+                (fleet.pairs.by_number[number], places::find(app.deployments.stage.get(&home.stage), *cluster));
+            let mut goals = bundle.goals.values().map(|goal| place.and_then(|place| goal.get(place)));
+            assert!(
+                goals.any(|own| own == Some(pair)) || bundle.wanted.get(*cluster) == Some(pair),
+                "{name} in {cluster}"
+            );
+        }
+        let mut stops = app.header.stops.iter().filter(|stop| stop.stage == home.stage && stop.lifted_from.is_none());
+        let is_pinned = stops.any(|stop| matches!(stop.cause, Cause::Person { .. }));
+        assert!(is_pinned || old.pinned.is_none(), "{name} has lost its pin");
+        let numbers = Vec::from_iter(delivery.records[&home.app].rollouts_of(home.stage).map(|rollout| rollout.number));
+        assert!(old.rollout.as_ref().is_none_or(|old| numbers.contains(&old.number)), "{name} has lost its rollout");
+    }
 }
 
 /// Otherwise a move of another stage would change the entry.

@@ -5,7 +5,9 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use hub_delivery::facts::Actor;
-use hub_delivery::{Backfill, Cache, Circumstances, Delivery, GuardWindow, Head, Library, Refusal, Verb};
+use hub_delivery::{
+    Backfill, Cache, Circumstances, Delivery, GuardWindow, Head, Library, NewBodies, Refusal, Verb, by_digest,
+};
 use hub_desired::desired::ClusterFacts;
 use hub_desired::goal::Pair;
 use hub_migrate::OldFleet;
@@ -59,10 +61,12 @@ impl Upgraded {
         }
         repository.bodies.0.extend(situation.bodies.iter().map(|body| (Digest::of(body), Arc::from(&body[..]))));
         let managed = Clusters::from_iter(situation.clusters.iter().map(|(_, number, _)| number));
+        let online = &managed - Clusters::from_iter(&situation.offline);
         let now = Circumstances {
             now_secs: FLEET_SECS,
             guard_window: GuardWindow { after: RECORDED_HOUR - 24, current: RECORDED_HOUR + 6 },
-            online: &managed - Clusters::from_iter(&situation.offline),
+            connected: online.clone(),
+            online,
             managed,
             freezes: vec![(Clusters::from_iter(&situation.frozen), BTreeSet::new())],
             generations: situation.clusters.iter().map(|(_, number, generation)| (*number, *generation)).collect(),
@@ -105,6 +109,7 @@ impl Upgraded {
 
     pub fn reconnect_all(&mut self) -> &mut Self {
         self.now.online.clone_from(&self.now.managed);
+        self.now.connected.clone_from(&self.now.managed);
         self
     }
 
@@ -148,7 +153,10 @@ impl Upgraded {
         for _ in 0..PLANS_MAX {
             let before = self.delivery.clone();
             let plan = self.delivery.plan(Library { bodies: &self.repository.bodies.0, cache: &self.cache }, &self.now);
-            self.repository.bodies.0.extend(self.cache.take_made());
+            self.repository
+                .bodies
+                .0
+                .extend(self.cache.take_made().into_iter().map(|(digest, (_, body))| (digest, body)));
             for cluster in self.delivery.changed_clusters(&before) {
                 *self.now.generations.entry(cluster).or_default() += 1;
             }
@@ -204,16 +212,12 @@ impl Upgraded {
         let commit = self.repository.head(ROOT_SOURCE).unwrap();
         let clusters = self.cluster_facts();
         let goals = self.repository.goals(&commit, &clusters);
+        let goals = commit.reduce(&self.delivery, goals, |_| true);
         let head = Head {
             source: ROOT_SOURCE,
             commit: &commit.id,
-            catalog: &commit.catalog,
             goals: &goals,
             gap: None,
-            applications: &BTreeMap::new(),
-            is_edited: &|_| true,
-            unrendered_keeps: &BTreeSet::new(),
-            removed_commits: &[],
             labels: &clusters.iter().map(|cluster| (cluster.number, &cluster.labels)).collect(),
             permitted_policies: None,
         };
@@ -226,10 +230,9 @@ impl Upgraded {
         clusters.retain(|cluster| request.clusters.contains(cluster.number));
         let commit = self.repository.commit(&request.commit);
         let goals = self.repository.earlier_goals(&commit, &request.bundle, &clusters).unwrap();
-        let pairs = goals.pairs.into_iter().map(|(content, clusters)| {
-            (Pair { variant: content.variant, variables: content.variables.digest() }, clusters)
-        });
-        self.delivery.backfill(request, pairs);
+        let untargeted = &request.clusters - goals.clusters();
+        let pairs = Vec::from_iter(by_digest(&goals, &mut NewBodies::new()).map(|(pair, own)| (Some(pair), own)));
+        self.delivery.backfill(request.id, request.release, pairs.into_iter().chain([(None, &untargeted)]));
     }
 
     fn report(&mut self) {

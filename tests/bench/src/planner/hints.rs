@@ -7,13 +7,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::planner::guard::Facts;
 use hub_core::publish;
-use hub_desired::goal::Pair;
-use hub_desired::removals::Identities;
+use hub_delivery::Bodies;
 use hub_views::status::index::{Attribute, Filter, ReplicaChanges, StatusIndex};
 use hub_views::status::{Connection, StatusSource};
-use proto_model::{Health, ObjectProblem, Report, Sync};
+use proto_model::{Digest, Health, ObjectProblem, Report, Sync};
 
 use super::{PlannerBench, SOURCE, bundle};
 use crate::figure::Figure;
@@ -42,8 +40,8 @@ const LABELS: [(&str, usize); 8] = [
 #[derive(Default)]
 struct Failures(BTreeMap<String, Arc<Report>>);
 
-impl Facts for Failures {
-    fn identities(&self, _: &Pair) -> Option<Arc<Identities>> {
+impl Bodies for Failures {
+    fn body(&self, _: &Digest) -> Option<Arc<[u8]>> {
         None
     }
 }
@@ -91,11 +89,11 @@ fn relabel(bench: &mut PlannerBench) -> Result<()> {
 fn break_bundle(bench: &mut PlannerBench, failures: &mut Failures, number: usize) -> Result<()> {
     let name = bundle(number);
     let hardware = number.to_string();
-    let state = bench.fleet.bundles().get(&name).context("no such bundle")?;
+    let state = bench.fleet.bundle(&name).context("no such bundle")?;
     for (cluster, known) in
         bench.fleet.clusters().iter().filter(|(_, known)| known.labels().get(CAUSE) == Some(&hardware))
     {
-        let pair = bench.fleet.assigned(state, known.number).context("no assignment")?;
+        let pair = state.released(known.number).context("no assignment")?;
         let report = Report {
             bundle: name.clone(),
             generation: known.generation,

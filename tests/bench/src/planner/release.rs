@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::planner::PlannerInputs;
-use hub_core::planner::guard::{Facts, ObjectSet};
+use hub_core::inputs::PlannerInputs;
 use hub_core::state::command::{Command, OperatorAction, OperatorRequest, RolloutAction};
-use hub_desired::goal::Pair;
-use hub_desired::removals::Identities;
+use hub_delivery::Bodies;
+use hub_delivery::facts::Bundle;
 use hub_desired::source::catalog::spec::{RolloutPolicySpec, Watch};
 use hub_views::status::index::{ReplicaChanges, StatusIndex};
 use hub_views::status::{Connection, StatusSource};
@@ -26,13 +25,9 @@ const REPORTS_PER_ROUND: usize = 100;
 const POLICY: &str =
     r#"{"deadline": "24h", "waves": [{"take": 1, "approval": "required"}, {"take": "10%"}, {"maxConcurrent": "25%"}]}"#;
 
-impl Facts for PlannerBench {
-    fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        self.facts.identities(pair)
-    }
-
-    fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
-        self.facts.object_set(variant)
+impl Bodies for PlannerBench {
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.facts.body(digest)
     }
 }
 
@@ -78,16 +73,16 @@ fn release(bundles: usize, released: usize, edit: impl FnOnce(&mut RolloutPolicy
     let mut costs = Costs::default();
     bench.publish("after", bench.after, Some(Arc::new(policy)));
     costs.add_round(&mut bench, &mut index)?;
-    for (name, known) in bench.fleet.bundles().iter().take(released) {
-        let action = RolloutAction::Approve { wave: 0 };
-        let action =
-            OperatorAction::Rollout { bundle: name.clone(), goal: bench.fleet.action_digest(known, &action), action };
+    for name in (0..released).map(bundle) {
+        let action = RolloutAction::Approve { commit: None, wave: None };
+        let action = OperatorAction::Rollout { bundle: name.clone(), goal: None, action };
         bench.queue.push(Command::Operator(OperatorRequest {
             groups: Vec::new(),
-            request: name.clone(),
+            request: name,
             actor: "bench".into(),
             reason: String::new(),
             action,
+            answer: None,
         }));
     }
     costs.add_round(&mut bench, &mut index)?;
@@ -98,7 +93,9 @@ fn release(bundles: usize, released: usize, edit: impl FnOnce(&mut RolloutPolicy
         }
         costs.add_round(&mut bench, &mut index)?;
     }
-    ensure!(bench.fleet.bundles().values().all(|known| known.is_at_goal()), "the release did not reach every cluster");
+    let is_current =
+        |known: &Bundle| known.entries.values().all(|own| own.released.differences(&known.wanted).is_empty());
+    ensure!(bench.fleet.bundles().all(|(_, known)| is_current(known)), "the release did not reach every cluster");
     Ok(costs)
 }
 
