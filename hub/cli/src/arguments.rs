@@ -180,8 +180,8 @@ enum Command {
     Wait(wait::Arguments),
     /// Roll a bundle back to an earlier release and pin it there
     ///
-    /// The rollback ignores soak times and maintenance windows. The bundle ignores new commits until you run `drover
-    /// rollback BUNDLE --unpin`.
+    /// The rollback ignores soak times and maintenance windows. It takes all bundles of the application back. Newer
+    /// commits then wait until Git reverts the change, or until you run `drover rollback BUNDLE --unpin`.
     Rollback(rollout::actions::Rollback),
     /// List a bundle's recent rollouts
     ///

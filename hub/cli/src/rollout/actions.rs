@@ -71,7 +71,7 @@ pub struct Rollback {
     /// [default: the previous good release]
     #[arg(long, value_name = "RELEASE", conflicts_with = "unpin", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     to: Option<String>,
-    /// Remove the pin and follow Git again
+    /// Let the newest commit start although it does not revert what was rolled back or aborted
     #[arg(long)]
     unpin: bool,
     /// Only show the undone commits, changed objects and restarts, and the clusters that would not be reached
@@ -142,14 +142,8 @@ pub async fn rollback(mut client: Client, Rollback { common, to, unpin, dry_run 
     Ok(code)
 }
 
-pub(super) async fn send(mut client: Client, arguments: Arguments, request: SteerRollout) -> Result<ExitCode> {
+async fn send(mut client: Client, arguments: Arguments, request: SteerRollout) -> Result<ExitCode> {
     let request = SteerRollout { bundle: qualify_bundle(&arguments.bundle), ..request };
     let response = client.execute(Command::SteerRollout(request), &arguments.reason).await?;
     arguments.output.show_result(response)
-}
-
-impl Arguments {
-    pub(super) fn new(bundle: String, reason: String, output: Output) -> Self {
-        Self { bundle, reason, output }
-    }
 }

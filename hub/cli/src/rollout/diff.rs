@@ -17,7 +17,7 @@ use crate::output::{self, Output, count};
 pub struct Arguments {
     /// Bundle, as SOURCE/NAME, or NAME for the source "main"
     bundle: String,
-    /// Show the release that is queued behind the current rollout or a pin
+    /// Show what the newest commit would change, while it waits behind a rollback or an earlier stage
     #[arg(long)]
     queued: bool,
     /// Show what promoting this commit would change; `drover get stages` lists the candidates

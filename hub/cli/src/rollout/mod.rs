@@ -36,12 +36,12 @@ pub enum Action {
     /// approval. Without --commit, it first waits for the hub's next fetch. In CI, use `drover wait`.
     #[command(visible_alias = "status")]
     Watch(watch::Arguments),
-    /// Pause a rollout; clusters that are already updating finish, and no others start
+    /// Pause a stage until you resume it, whatever is pushed; clusters that are already updating finish
     Pause(actions::Arguments),
     /// Continue a paused or failed rollout
     ///
-    /// After a failure, the clusters that have failed so far stop counting against the failure budget, and the same
-    /// release is deployed to more clusters. Also continues when the hub is holding rollouts because many clusters
+    /// After a failure, the clusters that have failed so far are skipped, and the same release is deployed to more
+    /// clusters. Also continues when the hub is holding rollouts because many clusters
     /// stopped reporting at once.
     Resume(actions::Arguments),
     /// Approve a wave, the promotion of a commit, or deletions that the deletion guard is blocking
@@ -51,7 +51,7 @@ pub enum Action {
     /// This includes every commit before it; see `drover rollout diff --commit`. The stage's own waves, approvals,
     /// windows and freezes still apply.
     Hotfix(promote::HotfixArguments),
-    /// Give failed clusters a new deadline, or deploy an aborted or rolled-back release again
+    /// Try failed clusters again, or deploy an aborted or rolled-back release again
     ///
     /// Sites that reverted the release because it cut them off apply it again.
     Retry(actions::RetryArguments),
@@ -60,9 +60,10 @@ pub enum Action {
     /// Stop a rollout and block its release
     ///
     /// Clusters keep the release that they have; use `drover rollback` to revert them. The release is not deployed
-    /// again until you run `drover rollout retry`. A commit that fixes it starts a new rollout.
+    /// again until you run `drover rollout retry`. A commit that reverts it starts by itself; any other waits for
+    /// `drover rollout approve`.
     Abort(actions::Arguments),
-    /// Stop the current rollout and start the queued one
+    /// Let a newer release take over now from one that a wave is still finishing
     Supersede(actions::Arguments),
     /// Continue a rollout without soak times, maintenance windows or budgets
     Expedite(actions::ExpediteArguments),

@@ -1,4 +1,4 @@
-//! `drover rollout hotfix`, and `drover rollout approve --commit` for a bundle with `promotedFrom`.
+//! `drover rollout hotfix`, and the lookup of a bundle with `promotedFrom`.
 
 use std::process::ExitCode;
 
@@ -41,12 +41,7 @@ pub(super) async fn later_stage(client: &mut Client, bundle: &str) -> Result<Opt
     Ok(found.stages.into_iter().find(|stage| stage.bundle == bundle && !stage.promoted_from.is_empty()))
 }
 
-pub(super) async fn show_result(
-    mut client: Client,
-    bundle: &str,
-    response: ExecuteResponse,
-    output: Output,
-) -> Result<ExitCode> {
+async fn show_result(mut client: Client, bundle: &str, response: ExecuteResponse, output: Output) -> Result<ExitCode> {
     let code = output.show_result(response)?;
     // The command has taken effect, whether or not this read succeeds.
     if let Ok(rollout) = show::rollout(&mut client, bundle).await

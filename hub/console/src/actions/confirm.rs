@@ -84,6 +84,8 @@ async fn review_rollout(
     let queued = matches!(action, Action::Supersede | Action::Unpin) && rollout.has_queued;
     let rollback_to = (action == Action::RollBack).then(|| at.get("release").to_owned());
     let shows_changes = queued || matches!(action, Action::Approve | Action::Expedite | Action::RollBack);
+    // An approval is for the release on screen, also if an older one waits at the same wave.
+    let candidate_commit = if action == Action::Approve { view::hex(&rollout.goal) } else { String::new() };
     let approve_wave = groups.first().filter(|_| action == Action::Approve).map(|wave| wave.index);
     // A preview is not cached, because it names the clusters that are offline or suspended now.
     let request = GetRolloutChangesRequest {
@@ -91,6 +93,7 @@ async fn review_rollout(
         rollback_to,
         queued,
         approve_wave,
+        candidate_commit,
         all_clusters: true,
         ..<_>::default()
     };
@@ -168,9 +171,11 @@ fn question(action: Action) -> &'static str {
 fn consequence(action: Action, rollout: &RolloutDetails) -> &'static str {
     match (action, rollout.phase()) {
         (Action::Approve, _) => "The wave's clusters start to update. The approval covers no later commit.",
-        (Action::Pause, _) => "No more clusters start to update. Those that are updating finish.",
+        (Action::Pause, _) => {
+            "No more clusters start to update until you resume, whatever is pushed. Those that are updating finish."
+        }
         (Action::Resume, RolloutPhase::Failed) => {
-            "The failed clusters are ignored, and the failing release goes to more clusters."
+            "The failed clusters are skipped, and the failing release goes to more clusters."
         }
         (Action::Resume, _) => "More clusters start to update.",
         (Action::Retry, RolloutPhase::Aborted) => "The withdrawn release is deployed again.",
@@ -183,27 +188,26 @@ fn consequence(action: Action, rollout: &RolloutDetails) -> &'static str {
             "The failed clusters get a new deadline to become healthy. Those that reverted the release apply it again."
         }
         (Action::RollBack, _) => {
-            "The clusters return to the earlier release without soak times, windows or approvals. The bundle then \
-             ignores new commits until you unpin it."
+            "The clusters return to the earlier release without soak times, windows or approvals. Newer commits \
+             then wait until Git reverts the change, or until you unpin the bundle."
         }
         (Action::Unpin, _) => {
-            "The bundle follows Git again. If its manifests, or the variables of the clusters that were rolled back, \
-             have changed there, a rollout starts. Otherwise the release stays blocked until you retry it."
+            "The newest commit starts, although it does not revert what was stopped. Without a newer commit, nothing changes."
         }
         (Action::Abort, _) => {
-            "No more clusters get this release until you retry it. Those that have it keep it; roll back to restore them."
+            "No more clusters get this release, and newer commits wait for a revert or an approval. Clusters that have it \
+             keep it; roll back to restore them."
         }
         (Action::Skip, _) => "The cluster keeps the release that it has, and its wave no longer waits for it.",
-        (Action::Expedite, RolloutPhase::Failed) => {
-            "The failing release goes to more clusters, without soak times, metric gates, windows or failure budgets."
-        }
         (Action::Expedite, RolloutPhase::Paused) => {
             "Once the rollout is resumed, it ignores soak times, metric gates, windows and failure budgets."
         }
         (Action::Expedite, _) => {
             "Soak times, metric gates, windows and failure budgets are ignored, so failures no longer stop the rollout."
         }
-        (Action::Supersede, _) => "This rollout stops, and the newest change in Git starts from the first wave.",
+        (Action::Supersede, _) => {
+            "Each wave drops the release that it has begun, and takes the newest one that is cleared for it."
+        }
         (Action::ApproveDeletions, _) => {
             "The approval covers only the deletions that are blocked now. It cannot be undone."
         }

@@ -92,15 +92,17 @@ impl Action {
         self.words().2
     }
 
-    /// Whether it makes sense in the rollout's state. A bundle that updates all clusters at once has no goal.
+    /// Whether it makes sense in the rollout's state. A stage that no release has reached has no goal.
     pub(crate) fn applies_to(self, rollout: &RolloutDetails) -> bool {
         let phase = rollout.phase();
-        let is_in_progress = matches!(phase, RolloutPhase::Running | RolloutPhase::Paused | RolloutPhase::Failed);
+        // A rollback has no waves, and no command stops it.
+        let is_in_progress = !rollout.is_rollback
+            && matches!(phase, RolloutPhase::Running | RolloutPhase::Paused | RolloutPhase::Failed);
         match self {
             Self::ApproveDeletions => true,
             _ if rollout.goal.is_empty() => false,
             Self::Approve => rollout.waves.iter().any(|wave| wave.state() == WaveState::AwaitingApproval),
-            Self::Pause => phase == RolloutPhase::Running,
+            Self::Pause => phase == RolloutPhase::Running && !rollout.is_rollback,
             Self::Resume => {
                 matches!(phase, RolloutPhase::Paused | RolloutPhase::Failed)
                     || (phase == RolloutPhase::Running && rollout.impaired)
@@ -118,7 +120,7 @@ impl Action {
             Self::Skip => {
                 is_in_progress || (phase == RolloutPhase::Done && rollout.healthy_clusters < rollout.clusters)
             }
-            Self::Expedite => is_in_progress && rollout.expedited_by.is_none(),
+            Self::Expedite => is_in_progress && phase != RolloutPhase::Failed && rollout.expedited_by.is_none(),
             Self::Supersede => is_in_progress && rollout.has_queued && rollout.pinned.is_empty(),
         }
     }

@@ -7,9 +7,6 @@
 
 use std::fmt::Display;
 
-use hub_desired::source::catalog::spec::RolloutPolicySpec;
-use hub_desired::waves::{WaveGroup, wave_label};
-
 use super::template;
 
 /// The result of a command, as clients get it.
@@ -23,33 +20,16 @@ pub struct CommandResult {
 impl CommandResult {
     #[must_use]
     pub fn decode(stored: &str) -> Self {
-        let (code, message) =
-            template::translate(RESULTS.iter().copied(), stored).unwrap_or_else(|| ("", stored.into()));
+        let (code, message) = template::translate(RESULTS.iter().chain(FORMER_RESULTS).copied(), stored)
+            .unwrap_or_else(|| ("", stored.into()));
         Self { code, message }
-    }
-
-    /// Calls an approved wave by its name. The stored form has only its position.
-    #[must_use]
-    pub fn with_wave_names(mut self, policy: &RolloutPolicySpec) -> Self {
-        if !matches!(self.code, "WaveApproved" | "ApprovalRecorded") {
-            return self;
-        }
-        if let Some((before, rest)) = self.message.split_once(" wave ") {
-            let after = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());
-            let wave = rest.strip_suffix(after).and_then(|position| position.parse::<u32>().ok()?.checked_sub(1));
-            if let Some(wave) = wave.filter(|wave| (*wave as usize) < policy.waves.len()) {
-                self.message =
-                    format!("{before} {}{after}", wave_label(policy, &WaveGroup { wave, group: String::new() }));
-            }
-        }
-        self
     }
 }
 
 /// Defines a function that writes each stored form, and the table that reads them.
 macro_rules! results {
     ($($code:ident: $function:ident($($field:ident),*) $stored:literal $(=> $plain:literal)?;)+) => {
-        $(pub(super) fn $function($($field: impl Display),*) -> String {
+        $(pub(crate) fn $function($($field: impl Display),*) -> String {
             format!($stored, $($field = $field),*)
         })+
 
@@ -112,8 +92,7 @@ results! {
     RolloutPaused: paused(bundle) "{bundle}: paused; nobody else is given the new content, and what is under way is ended"
         => "{bundle}: paused; clusters that are already updating will finish, and no others will start";
     RolloutResumed: rollout_resumed(bundle) "{bundle}: goes on" => "{bundle}: resumed";
-    RolloutResumed: resumed_after_failure(bundle) "{bundle}: goes on; clusters that failed so far do not count any more"
-        => "{bundle}: resumed; clusters that failed so far no longer count against the failure budget";
+    RolloutResumed: resumed_after_failure(bundle) "{bundle}: resumed without the clusters that have failed so far";
     RolloutResumed: resumed_while_impaired(bundle, minutes)
         "{bundle}: goes on; for {minutes} minutes silence counts for what it is, also where the hub may be the cause"
         => "{bundle}: resumed; for {minutes} minutes, clusters that stop reporting count as offline even if the hub may \
@@ -126,40 +105,86 @@ results! {
     RolloutSuperseded: superseded(bundle) "{bundle}: superseded by the queued release";
     RolloutRestarted: retried_after_abort(bundle) "{bundle}: goes on with what was aborted"
         => "{bundle}: restarted the rollout";
-    RolloutRestarted: retried_after_rollback(bundle) "{bundle}: what Git wants is tried again now"
-        => "{bundle}: retrying the release in Git";
-    RetryQueued: retry_queued(bundle) "{bundle}: what Git wants is tried again once those that go back are there"
-        => "{bundle}: retrying the release in Git once the rollback has finished";
-    ClustersRetried: clusters_retried(bundle, count) "{bundle}: waits anew for {count} clusters"
-        => "{bundle}: set a new deadline for {count:cluster}";
-    ClustersRetried: failed_release_allowed(bundle, cluster) "{bundle}: {cluster} gets the rollback's release, although it failed there";
+    ClustersRetried: clusters_retried(bundle, clusters) "{bundle}: trying again in {clusters}";
     ClusterSkipped: cluster_skipped(bundle, cluster) "{bundle}: leaves {cluster} out of this rollout"
         => "{bundle}: skipped {cluster} in this rollout";
-    Promoted: promoted(bundle, commit) "{bundle}: promoted commit {commit}";
-    PromotedButBlocked: promoted_but_blocked(bundle, commit)
-        "commit {commit} does not start, because its content failed or was stopped in {bundle} before; push a fix or run \
-         `drover rollout retry {bundle}`";
     HotfixStarted: hotfix_started(bundle, commit) "{bundle}: started commit {commit} as a hotfix";
     AlreadyDeployed: already_deployed(bundle, commit) "{bundle} already has commit {commit}; nothing was changed";
-    ApprovalRecorded: approval_recorded(bundle, position, given, needed)
-        "{bundle}: wave {position} has {given} of {needed} approvals, and waits for the rest";
-    WaveApproved: wave_approved(bundle, position) "{bundle}: approved wave {position}";
+    ApprovalRecorded: approval_recorded(bundle, wave, given, needed)
+        "{bundle}: wave {wave} has {given} of {needed} approvals, and waits for the rest";
+    WaveApproved: wave_approved(bundle, wave) "{bundle}: approved wave {wave}";
 
     RollingBack: rolling_back(bundle, release)
-        "rolling {bundle} back to {release}; it stays pinned until `drover rollback {bundle} --unpin`";
-    RollingBack: rolling_back_to_rejected(bundle, release)
-        "rolling {bundle} back to {release}; it stays pinned until `drover rollback {bundle} --unpin`; warning: that \
-         release failed or was rolled back earlier";
-    RollingBack: rolling_back_without_revision(bundle, release, commit)
-        "{bundle} goes back to release {release} of commit {commit}, and stays there until `drover rollback {bundle} --unpin`"
-        => "rolling {bundle} back to release {release} of commit {commit}; it stays pinned until `drover rollback \
-            {bundle} --unpin`";
+        "rolling {bundle} back to {release}; it stays pinned until `drover rollback {bundle} --unpin`"
+        => "rolling {bundle} back to {release}; it stays pinned until `drover rollback {bundle} --unpin` or a revert in Git";
     AlreadyPinned: already_pinned(bundle, release) "{bundle} is already pinned to {release}; nothing was changed";
-    Unpinned: unpinned(bundle, release) "{bundle} follows Git again, and is no longer held at release {release}"
-        => "{bundle} follows Git again, and is no longer pinned to release {release}";
+    Unpinned: unpinned(bundle, commit) "{bundle} follows Git again, from commit {commit} on";
     UnpinnedButBlocked: unpinned_but_blocked(bundle)
+        "{bundle} stays pinned, because Git has no commit after the one that was stopped; push a fix and unpin again, or \
+         run `drover rollout retry {bundle}`";
+}
+
+/// The code, stored form and wording of the results that only 0.5.0 wrote. A repeated request can still return them.
+const FORMER_RESULTS: &[(&str, &str, &str)] = &[
+    (
+        "RolloutResumed",
+        "{bundle}: goes on; clusters that failed so far do not count any more",
+        "{bundle}: resumed; clusters that failed so far no longer count against the failure budget",
+    ),
+    (
+        "RetryQueued",
+        "{bundle}: what Git wants is tried again once those that go back are there",
+        "{bundle}: retrying the release in Git once the rollback has finished",
+    ),
+    (
+        "ClustersRetried",
+        "{bundle}: waits anew for {count} clusters",
+        "{bundle}: set a new deadline for {count:cluster}",
+    ),
+    (
+        "ClustersRetried",
+        "{bundle}: {cluster} gets the rollback's release, although it failed there",
+        "{bundle}: {cluster} gets the rollback's release, although it failed there",
+    ),
+    ("Promoted", "{bundle}: promoted commit {commit}", "{bundle}: promoted commit {commit}"),
+    (
+        "PromotedButBlocked",
+        "commit {commit} does not start, because its content failed or was stopped in {bundle} before; push a fix or run \
+         `drover rollout retry {bundle}`",
+        "commit {commit} does not start, because its content failed or was stopped in {bundle} before; push a fix or run \
+         `drover rollout retry {bundle}`",
+    ),
+    (
+        "RollingBack",
+        "rolling {bundle} back to {release}; it stays pinned until `drover rollback {bundle} --unpin`; warning: that \
+         release failed or was rolled back earlier",
+        "rolling {bundle} back to {release}; it stays pinned until `drover rollback {bundle} --unpin`; warning: that \
+         release failed or was rolled back earlier",
+    ),
+    (
+        "RollingBack",
+        "{bundle} goes back to release {release} of commit {commit}, and stays there until `drover rollback {bundle} --unpin`",
+        "rolling {bundle} back to release {release} of commit {commit}; it stays pinned until `drover rollback \
+            {bundle} --unpin`",
+    ),
+    (
+        "Unpinned",
+        "{bundle} follows Git again, and is no longer held at release {release}",
+        "{bundle} follows Git again, and is no longer pinned to release {release}",
+    ),
+    (
+        "UnpinnedButBlocked",
         "{bundle} is no longer pinned, but Git still asks for the release that was rolled back, so the clusters keep the \
-         earlier one; push a fix or run `drover rollout retry {bundle}`";
+         earlier one; push a fix or run `drover rollout retry {bundle}`",
+        "{bundle} is no longer pinned, but Git still asks for the release that was rolled back, so the clusters keep the \
+         earlier one; push a fix or run `drover rollout retry {bundle}`",
+    ),
+    ("RolloutRestarted", "{bundle}: what Git wants is tried again now", "{bundle}: retrying the release in Git"),
+];
+
+/// Whether a `resume` found nothing to end, so that it overrides the check for an impaired hub.
+pub(super) fn is_impairment_override(answer: &str) -> bool {
+    answer.contains(" minutes silence counts ")
 }
 
 #[cfg(test)]
@@ -189,7 +214,7 @@ mod tests {
     #[test]
     fn every_result_is_read_as_itself_whatever_the_names() {
         let field = regex::Regex::new(r"\{\w+\}").unwrap();
-        for (code, stored, plain) in RESULTS {
+        for (code, stored, plain) in RESULTS.iter().chain(FORMER_RESULTS) {
             for name in ["main/web", "replica", "resumed", "removed"] {
                 let message = field.replace_all(plain, name).replace("{count:cluster}", &format!("{name} clusters"));
                 assert_eq!(CommandResult::decode(&field.replace_all(stored, name)), CommandResult { code, message });

@@ -1,11 +1,13 @@
 //! The strings that [`Fleet::apply`] stores besides [`results`](super::results), and the functions that read them back.
 //!
 //! **Do not reword these.** They are replicated state. Replicas compare state digests and stop the minority, so a replica
-//! that replays its log with other text would be stopped. New wording needs a new [`LEVEL`](super::LEVEL), and a conversion
-//! in `hub/migrate`. The same holds for [`time::utc`], [`time::format_duration`], [`Digest::short`], [`waves::title`]
+//! that replays its log with other text would be stopped. New wording needs all replicas to restart at once, and the old
+//! wording must still be read. The same holds for [`time::utc`], [`time::format_duration`], [`Digest::short`], [`waves::title`]
 //! and `counted`. Refusals are not stored and may change freely.
 
+use hub_delivery::Delivery;
 use hub_desired::waves::{self, WaveGroup};
+use hub_releases::facts::{Cause, Number};
 use proto_model::plural::counted;
 use proto_model::suspend::CLUSTER;
 use proto_model::{Digest, time};
@@ -16,53 +18,54 @@ use crate::state::command::{
     AccessAction, BulkSuspension, CaAction, FreezeAction, OperatorAction, ProvisionToken, RolloutAction, Subject,
     SubjectKind,
 };
-use crate::state::rollout::{Attribution, State};
 
 /// The author of audit lines that no operator caused.
 pub const HUB: &str = "drover-hub";
-/// The author of the request that supersedes a deadlocked rollout. It differs from [`HUB`], whose aborts mean that a
-/// rollout never started, and is not a valid name of an operator.
-pub(crate) const DEADLOCK_DETECTION: &str = "drover-hub (deadlock detection)";
-/// The author of an abort that follows a rollback in an earlier stage.
-pub const PROMOTION: &str = "drover-hub (promotion)";
-/// The author of the pause of a release that a recovered hub has found unfinished.
-pub const RECOVERY: &str = "drover-hub (recovery)";
-pub(super) const FOUND_UNFINISHED: &str = "the hub was recovered, and found this release in only some clusters";
-pub(super) const NO_REPORT_YET: &str = "the hub was recovered, and does not know yet whether this release was stopped; it goes on once a cluster has reported";
-pub(super) const FOUND_STOPPED: &str = "this release had failed or was held back before the hub was recovered";
 pub(super) const BACKUP_STARTED: &str = "the backup follows";
-pub const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
 
 pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
     let text = describe_action(action);
     if let OperatorAction::Freeze(FreezeAction::Start { .. }) = action {
         return format!("{text}, as freeze {}", next_freeze_name(fleet.revision()));
     }
-    let OperatorAction::Rollout { bundle, action: kind, .. } = action else { return text };
-    if matches!(kind, RolloutAction::Promote { .. } | RolloutAction::Hotfix { .. }) {
-        return text;
-    }
-    if let RolloutAction::RollBack { to } = kind
-        && let Some(known) = fleet.bundles().get(bundle).filter(|known| !known.past.revisions().is_empty())
-        && let Some((release, commit)) = known.past.release_and_commit(to)
-    {
-        let target = release_name(release, commit);
-        if known.is_pinned_to(*to) {
-            return format!("changed nothing: {bundle} was already pinned to {target}");
+    let OperatorAction::Rollout { bundle, goal, action } = action else { return text };
+    let details = match action {
+        RolloutAction::RollBack { to } => to.as_ref().and_then(|to| rollback_line(fleet.delivery(), bundle, to)),
+        RolloutAction::Unpin | RolloutAction::Hotfix { .. } => None,
+        _ => rollout_details(fleet.delivery(), bundle, *goal, action).map(|details| format!("{text}: {details}")),
+    };
+    details.unwrap_or(text)
+}
+
+fn rollback_line(delivery: &Delivery, bundle: &str, to: &str) -> Option<String> {
+    let base = delivery.find_release(bundle, to).ok()?;
+    let target = release_name(delivery, bundle, base);
+    Some(match delivery.pin(bundle).is_some_and(|pin| pin.cause == Cause::Person { base }) {
+        true => format!("changed nothing: {bundle} was already pinned to {target}"),
+        false => format!("rolled {bundle} back to {target}"),
+    })
+}
+
+/// The number, release and wave of the rollout that an action is about.
+fn rollout_details(delivery: &Delivery, name: &str, goal: Option<Digest>, action: &RolloutAction) -> Option<String> {
+    let bundle = delivery.named(name)?;
+    let home = bundle.spec.home?;
+    let number = match (goal, action) {
+        (Some(goal), _) => delivery.release_at(name, &goal.to_string()).ok()?,
+        (None, RolloutAction::Approve { commit: Some(commit), .. }) => delivery.release_at(name, commit).ok()?,
+        (None, _) => delivery.arrived(name)?,
+    };
+    let (release, record) =
+        (delivery.rules.applications.find(home.app)?.releases.find(number)?, delivery.records.get(&home.app)?);
+    let (rollout, notes) = (record.rollout(home.stage, number)?, record.releases.get(&number)?);
+    let title = match action {
+        RolloutAction::Approve { wave: Some(wave), .. } => {
+            Some(waves::title(&notes.of_stage(home.stage)?.policy, &WaveGroup { wave: *wave, group: String::new() }))
         }
-        return format!("rolled {bundle} back to {target}");
-    }
-    let rollout = fleet.bundles().get(bundle).and_then(|bundle| bundle.rollout.as_deref());
-    let Some(rollout) = rollout.filter(|_| !matches!(kind, RolloutAction::RollBack { .. } | RolloutAction::Unpin))
-    else {
-        return text;
+        _ => rollout.waves.last().filter(|_| !release.has_finished(home.stage)).map(|wave| wave.title.clone()),
     };
-    let group = match kind {
-        RolloutAction::Approve { wave } => Some(WaveGroup { wave: *wave, group: String::new() }),
-        _ => rollout.current.clone(),
-    };
-    let at = group.map(|group| format!(", {}", waves::title(&rollout.policy, &group))).unwrap_or_default();
-    format!("{text}: number {}, release {}{at}", rollout.number, rollout.release.short())
+    let at = title.map(|title| format!(", {title}")).unwrap_or_default();
+    Some(format!("number {}, release {}{at}", rollout.number, bundle.release_digest(release.content).short()))
 }
 
 /// A stored audit line in its wording for clients. The second column may change.
@@ -83,13 +86,6 @@ pub fn audit_message(stored: &str) -> String {
     ];
     let rows = WORDING.into_iter().map(|(stored, wording)| ((), stored, wording));
     template::translate(rows, stored).map_or_else(|| stored.into(), |((), message)| message)
-}
-
-impl State {
-    /// Whether the hub refused to start the rollout, because its content failed or was aborted before.
-    pub fn is_refused(&self) -> bool {
-        matches!(self, Self::Aborted(Attribution { actor, .. }) if actor == HUB)
-    }
 }
 
 pub(crate) fn describe_action(action: &OperatorAction) -> String {
@@ -144,25 +140,22 @@ fn rollout_action(action: &RolloutAction, bundle: &str) -> String {
     match action {
         RolloutAction::Pause => format!("paused {rollout}"),
         RolloutAction::Resume => format!("resumed {rollout}"),
-        RolloutAction::Approve { wave } => format!("approved wave {} of {rollout}", wave + 1),
+        RolloutAction::Approve { wave: Some(wave), .. } => {
+            format!("approved wave {} of {rollout}", u64::from(*wave) + 1)
+        }
+        RolloutAction::Approve { commit: Some(commit), .. } => format!("approved commit {commit} for {bundle}"),
+        RolloutAction::Approve { .. } => format!("approved {rollout}"),
         RolloutAction::Retry { cluster: None } => format!("retried {rollout}"),
         RolloutAction::Retry { cluster: Some(cluster) } => format!("retried {cluster} in {rollout}"),
         RolloutAction::Skip { cluster } => format!("skipped {cluster} in {rollout}"),
         RolloutAction::Abort => format!("aborted {rollout}"),
         RolloutAction::Supersede => format!("superseded {rollout}"),
         RolloutAction::Expedite => format!("expedited {rollout}"),
-        RolloutAction::RollBack { to } => format!("rolled {bundle} back to release {}", to.short()),
-        RolloutAction::Promote { commit, .. } => format!("approved commit {commit} for {bundle}"),
+        RolloutAction::RollBack { .. } => format!("rolled {bundle} back"),
         RolloutAction::Hotfix { commit } => format!("started commit {commit} in {bundle} as a hotfix"),
         RolloutAction::Unpin => format!("let {bundle} follow Git again"),
     }
 }
-
-pub(super) fn rolled_back_in(stage: &str) -> String {
-    format!("the commit was rolled back in {stage}")
-}
-
-pub(super) const FORCE_PUSHED: &str = "a force-push replaced the commit";
 
 fn freeze_action(action: &FreezeAction) -> String {
     match action {
@@ -256,7 +249,7 @@ pub(super) fn credentials_revoked(subject: &Subject, id: Option<&String>, record
 }
 
 /// Follows [`credentials_revoked`].
-pub(super) fn approvals_discarded(bundles: &[String]) -> String {
+pub(crate) fn approvals_discarded(bundles: &[String]) -> String {
     const NAMED_MAX: usize = 20;
     let (named, others) = bundles.split_at(bundles.len().min(NAMED_MAX));
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
@@ -303,9 +296,15 @@ pub(super) fn suspension(cluster: &str, scope: &str, until_unix_millis: u64) -> 
     format!("{} until {}", scope_name(cluster, scope), time::utc(until_unix_millis))
 }
 
-pub(super) fn release_name(release: Digest, commit: &str) -> String {
-    let commit = if commit.is_empty() { String::new() } else { format!(" of commit {commit}") };
-    format!("release {}{commit}", release.short())
+/// `None` is the content that the clusters brought along.
+pub(crate) fn release_name(delivery: &Delivery, name: &str, release: Option<Number>) -> String {
+    let described = release.zip(delivery.named(name)).and_then(|(number, bundle)| {
+        let app = bundle.spec.home?.app;
+        let release = delivery.rules.applications.find(app)?.releases.find(number)?;
+        let commit = &delivery.notes(app, release.version())?.commit;
+        Some(format!("release {} of commit {commit}", bundle.release_digest(release.content).short()))
+    });
+    described.unwrap_or_else(|| "the content that the hub found in its clusters".into())
 }
 
 /// In the result of a metric gate, these precede what the metrics server said: its error, or the labels of a series.

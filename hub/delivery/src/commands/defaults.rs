@@ -1,12 +1,12 @@
 //! Finds the release that a command means.
 
 use hub_releases::commands::Command;
-use hub_releases::facts::{Application, Cause, Clusters, Number, Progress, Release, Site, Standing};
+use hub_releases::facts::{Application, Clusters, Number, Progress, Release, Site, Standing};
 use hub_releases::policy::{self, Offline};
 use hub_releases::rules::holds::Hold;
 
 use super::verbs::Refusal;
-use crate::facts::Delivery;
+use crate::facts::{Delivery, Home};
 
 /// One stage of one application.
 #[derive(Clone, Copy)]
@@ -49,8 +49,16 @@ impl<'a> Stage<'a> {
         if fails_offline { self.places() - self.delivery.rules.sites.get(&Site::Online) } else { Clusters::new() }
     }
 
-    /// The newest release up to that commit.
-    fn at(self, prefix: &str) -> Result<Number, Refusal> {
+    fn with_goal(self, text: &str) -> Option<Number> {
+        let (goal, home) = (text.parse().ok()?, Home { app: self.app.id, stage: self.stage });
+        self.app.releases.iter().map(|release| release.number).find(|number| home.goal(Some(*number)) == goal)
+    }
+
+    /// The release with that goal, or the newest one up to that commit.
+    pub(super) fn at(self, prefix: &str) -> Result<Number, Refusal> {
+        if let Some(release) = self.with_goal(prefix) {
+            return Ok(release);
+        }
         let record = &self.delivery.records[&self.app.id];
         let released = self.app.live().iter().map(|release| (release.commit, &record.releases[&release.number].commit));
         let source =
@@ -70,7 +78,13 @@ impl<'a> Stage<'a> {
     /// The release and wave to approve. A wave that is named can be approved before its turn.
     pub(super) fn waiting(self, commit: Option<&str>, named: Option<u32>) -> Result<(Number, usize), Refusal> {
         let only = commit.map(|commit| self.at(commit)).transpose()?;
-        let releases = self.app.live().iter().rev().filter(|release| only.is_none_or(|only| only == release.number));
+        // New labels give one commit several releases.
+        let is_exact = commit.and_then(|text| self.with_goal(text)).is_some();
+        let releases = self.app.live().iter().rev().filter(|release| match only {
+            Some(only) if is_exact => only == release.number,
+            Some(only) => self.app.releases[only].commit == release.commit,
+            None => true,
+        });
         let mut waves = releases.flat_map(|release| (0..release.marks.waves.len()).map(move |index| (release, index)));
         let found = waves.find(|(release, index)| {
             let position = self.delivery.records[&self.app.id].releases[&release.number].waves[*index].wave;
@@ -108,20 +122,19 @@ impl<'a> Stage<'a> {
         Ok(Command::Abort { base: self.app.last_finished(self.stage), last })
     }
 
-    /// Without a commit, it undoes the newest release that a cluster of the stage runs.
-    pub(super) fn rollback(self, to: Option<&str>) -> Result<Command, Refusal> {
+    /// Undoes the newest release that a cluster of the stage runs. After `onFailure` has rolled one back, it pins the
+    /// release to which the clusters have returned.
+    pub(super) fn rollback(self) -> Result<Command, Refusal> {
         let last = self.arrived()?;
-        if let Some(commit) = to {
-            return Ok(Command::RollBack { base: Some(self.at(commit)?), last });
-        }
-        let mut stops = self.app.header.stops.iter().filter(|stop| stop.stage == self.stage && stop.release == last);
-        if stops.any(|stop| matches!(stop.cause, Cause::Person { .. })) && self.standing() == Some(Standing::RolledBack)
-        {
-            return Err(Refusal::AlreadyRolledBack);
-        }
         let own = &self.app.deployments;
         let current =
             own.runs.split(self.places()).filter_map(|(version, _)| version.release).max().ok_or(Refusal::NoWayBack)?;
+        if current < last
+            && self.standing() == Some(Standing::RolledBack)
+            && self.app.releases[current].is_open(self.stage)
+        {
+            return Ok(Command::RollBack { base: Some(current), last });
+        }
         let mut earlier = self.app.releases.iter().filter(|release| release.number < current);
         let base = earlier
             .rfind(|release| self.is_way_back(release, &self.app.releases[current]))

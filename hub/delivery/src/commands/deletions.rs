@@ -6,11 +6,12 @@ use hub_desired::removals::Limit;
 use hub_releases::Moment;
 use hub_releases::facts::{Cluster, Clusters, ContentId, Site, places};
 use hub_releases::obstacles::Direction;
+use proto_model::Digest;
 use proto_model::{Identity, Permit};
 
 use super::verbs::Refusal;
 use crate::circumstances::Circumstances;
-use crate::facts::{BundleId, Delivery, Status};
+use crate::facts::{BundleId, Delivery, Home, Status};
 use crate::library::Library;
 use crate::moves::{Doubt, Scene, State, Step};
 use crate::plan::Answers;
@@ -26,16 +27,34 @@ pub struct HeldDeletion {
     pub content: Option<ContentId>,
 }
 
+/// Identifies what a person has reviewed.
+#[must_use]
+pub fn held_digest(held: &[HeldDeletion]) -> Digest {
+    let keys = Vec::from_iter(held.iter().map(|held| (held.cluster, held.content, &held.objects)));
+    // Serializing plain data to memory cannot fail.
+    Digest::of(&serde_json::to_vec(&keys).unwrap_or_default())
+}
+
 impl Delivery {
     /// Once the guard holds a release in one wave, it lists all clusters of the stage, so that one approval is enough.
     #[must_use]
     pub fn held_deletions(&self, library: Library<'_>, now: &Circumstances, bundle: &str) -> Vec<HeldDeletion> {
-        let Some((id, home)) = self.names.get(bundle).and_then(|id| Some((*id, self.bundles[id].spec.home?))) else {
-            return Vec::new();
-        };
+        let Some(&id) = self.names.get(bundle) else { return Vec::new() };
         let scene = Scene { delivery: self, now, library };
+        let moves = self.bundles[&id].spec.home.map(|home| self.held_moves(scene, id, home)).unwrap_or_default();
+        // An approval of a move must delete nothing else.
+        if !moves.is_empty() {
+            return moves;
+        }
+        let mut left = scene.leftovers(id);
+        left.extend(self.strays(library, now, id).into_iter().map(|(cluster, objects)| leftover(cluster, objects)));
+        left.sort_by_key(|held| held.cluster);
+        left
+    }
+
+    fn held_moves(&self, scene: Scene<'_>, id: BundleId, home: Home) -> Vec<HeldDeletion> {
         let answers = Answers::new(scene);
-        hub_releases::plan(&mut self.rules.clone(), Moment { now: now.now_secs, obstacles: &answers });
+        hub_releases::plan(&mut self.rules.clone(), Moment { now: scene.now.now_secs, obstacles: &answers });
         let app = self.app(home.app);
         let mut steps = Vec::from_iter(scene.due(app.id).iter().flat_map(|cluster| scene.steps(app, cluster, None)));
         scene.guard(app, &mut steps);
@@ -55,8 +74,7 @@ impl Delivery {
             ));
         }
         let held = BTreeMap::from_iter(steps.into_iter().filter(|step| step.bundle == id).filter_map(held));
-        // An approval of a move must delete nothing else.
-        if held.is_empty() { scene.leftovers(id) } else { held.into_values().collect() }
+        held.into_values().collect()
     }
 
     /// `shown` is what the person has reviewed. Raise the generations of the changed clusters afterwards.
@@ -67,13 +85,13 @@ impl Delivery {
         bundle: &str,
         shown: &[HeldDeletion],
     ) -> Result<(), Refusal> {
-        self.home_of(bundle)?;
+        let id = *self.names.get(bundle).ok_or_else(|| Refusal::NoBundle(bundle.to_owned()))?;
         let key = |held: &HeldDeletion| (held.cluster, held.content, held.objects.clone());
         if shown.is_empty() || !self.held_deletions(library, now, bundle).iter().map(key).eq(shown.iter().map(key)) {
             return Err(Refusal::DeletionsChanged);
         }
-        let own = self.bundle_mut(self.names[bundle]);
         for HeldDeletion { cluster, objects, content, .. } in shown {
+            let own = self.bundle_mut(id);
             if let Some(content) = content {
                 own.approved.add(*content, &Clusters::from([*cluster]));
             } else if let Some(name) = own.running(*cluster).map(|(name, _)| name.clone()) {
@@ -87,10 +105,16 @@ impl Delivery {
                 permit.protected.extend(objects.iter().map(|object| object.kind.clone()));
                 permit.confirmed = true;
                 entries.issue(*cluster, permit, now.next_generation(*cluster));
+            } else {
+                self.remove_stray(now, id, *cluster, objects);
             }
         }
         Ok(())
     }
+}
+
+fn leftover(cluster: Cluster, objects: Vec<Identity>) -> HeldDeletion {
+    HeldDeletion { cluster, objects, limits: Vec::new(), doubt: None, content: None }
 }
 
 fn held(step: Step) -> Option<((Cluster, ContentId), HeldDeletion)> {
@@ -123,13 +147,7 @@ impl Scene<'_> {
                 });
             }
             let objects = Vec::from_iter(objects.into_iter().cloned());
-            (!objects.is_empty()).then_some(HeldDeletion {
-                cluster,
-                objects,
-                limits: Vec::new(),
-                doubt: None,
-                content: None,
-            })
+            (!objects.is_empty()).then(|| leftover(cluster, objects))
         });
         leftovers.collect()
     }

@@ -2,14 +2,15 @@
 
 mod defaults;
 mod deletions;
+mod targets;
 mod verbs;
 
 use std::sync::Arc;
 
 use defaults::Stage;
-pub use deletions::HeldDeletion;
+pub use deletions::{HeldDeletion, held_digest};
 use hub_releases::commands::{self, Command};
-use hub_releases::facts::{Cluster, Clusters, Number, Progress, Standing, places};
+use hub_releases::facts::{Cause, Cluster, Clusters, Number, Progress, Standing, places};
 use hub_releases::rules::holds::Hold;
 pub use verbs::{Done, Refusal, Verb};
 
@@ -22,7 +23,7 @@ impl Delivery {
     /// The next plan acts on it. Nothing changes if it is refused.
     pub fn command(&mut self, bundle: &str, verb: &Verb, by: &Actor) -> Result<Done, Refusal> {
         let home = self.home_of(bundle)?;
-        let stage = Stage { delivery: self, app: self.app(home.app), stage: home.stage };
+        let stage = self.stage_of(bundle)?;
         let mut done = Done::default();
         let (act, all) = match verb {
             Verb::Approve { commit, wave } => return self.approve(home, stage.waiting(commit.as_deref(), *wave)?, by),
@@ -33,7 +34,7 @@ impl Delivery {
             }
             Verb::Resume => (Act::Resume, vec![Command::Resume]),
             Verb::Retry { cluster: None } => (Act::Retry, retry(stage, Clusters::new())?),
-            Verb::Retry { cluster: Some(cluster) } => (Act::Retry, vec![Command::Forgive(place(stage, *cluster)?)]),
+            Verb::Retry { cluster: Some(cluster) } => (Act::Retry, retry_place(stage, place(stage, *cluster)?)?),
             Verb::Skip(cluster) => (Act::Skip, vec![Command::Skip(place(stage, *cluster)?, stage.arrived()?)]),
             Verb::Supersede => (Act::Supersede, vec![Command::Supersede]),
             Verb::Hotfix(commit) => (Act::Hotfix, vec![Command::Hotfix(stage.hotfix(commit)?)]),
@@ -41,7 +42,7 @@ impl Delivery {
                 (Act::Expedite, vec![Command::Expedite { release: stage.arrived()?, passes_freezes: *passes_freezes }])
             }
             Verb::Abort => (Act::Abort, vec![stage.abort()?]),
-            Verb::RollBack { to } => (Act::RollBack, vec![stage.rollback(to.as_deref())?]),
+            Verb::RollBack { to } => (Act::RollBack, vec![self.rollback(bundle, to.as_deref())?]),
         };
         done.release = stage.arrived().or_else(|_| stage.newest()).ok();
         let mut rules = self.rules.clone();
@@ -68,6 +69,21 @@ impl Delivery {
         Ok(done)
     }
 
+    /// Repeating a rollback goes no further back.
+    fn rollback(&self, bundle: &str, to: Option<&str>) -> Result<Command, Refusal> {
+        let stage = self.stage_of(bundle)?;
+        let named = to.map(|text| self.find_release(bundle, text)).transpose()?;
+        if let Some(pin) = self.pin(bundle)
+            && named.is_none_or(|base| pin.cause == Cause::Person { base })
+        {
+            return Err(Refusal::AlreadyRolledBack);
+        }
+        match named {
+            Some(base) => Ok(Command::RollBack { base, last: stage.arrived()? }),
+            None => stage.rollback(),
+        }
+    }
+
     fn home_of(&self, bundle: &str) -> Result<Home, Refusal> {
         self.named(bundle).and_then(|bundle| bundle.spec.home).ok_or_else(|| Refusal::NoBundle(bundle.to_owned()))
     }
@@ -77,7 +93,9 @@ impl Delivery {
             return Err(Refusal::NotAnApprover(people.to_string()));
         }
         let notes = &self.records[&home.app].releases[&release];
-        let is_repeated = notes.approvals.iter().any(|given| given.wave == wave && given.by.name == by.name);
+        // Some providers return an address as the user typed it.
+        let is_repeated =
+            notes.approvals.iter().any(|given| given.wave == wave && given.by.name.eq_ignore_ascii_case(&by.name));
         let is_stopped = hub_releases::clearance(&self.rules, self.app(home.app), release, wave) == Some(Hold::Stopped);
         if is_repeated && !is_stopped {
             return Err(Refusal::AlreadyApproved(by.name.clone()));
@@ -98,7 +116,8 @@ impl Delivery {
         for app in self.rules.applications.clone().iter() {
             for release in app.live() {
                 let is_void = |given: &Approval| {
-                    given.by.name == actor && release.marks.waves[given.wave].progress != Progress::Passed
+                    given.by.name.eq_ignore_ascii_case(actor)
+                        && release.marks.waves[given.wave].progress != Progress::Passed
                 };
                 if self.records[&app.id].releases[&release.number].approvals.iter().any(is_void) {
                     let notes = Arc::make_mut(&mut self.records[&app.id].releases[&release.number]);
@@ -113,6 +132,16 @@ impl Delivery {
 
 fn place(stage: Stage<'_>, cluster: Cluster) -> Result<Clusters, Refusal> {
     Some(places::within(stage.places(), &[cluster].into())).filter(|own| !own.is_empty()).ok_or(Refusal::NotTargeted)
+}
+
+/// The only cluster that has failed a release takes that release along.
+fn retry_place(stage: Stage<'_>, own: Clusters) -> Result<Vec<Command>, Refusal> {
+    if stage.standing() != Some(Standing::Failed) || stage.failed() != own {
+        return Ok(vec![Command::Forgive(own)]);
+    }
+    let release = stage.arrived()?;
+    let skipped = stage.app.deployments.skipped_through.select(|last| *last >= release);
+    retry(stage, (skipped & stage.places()) - own)
 }
 
 /// It also skips the clusters for which `offline: fail` would fail the release again at once.

@@ -23,6 +23,7 @@ pub enum Verb {
         passes_freezes: bool,
     },
     Abort,
+    /// `to` is what [`find_release`](crate::Delivery::find_release) takes.
     RollBack {
         to: Option<String>,
     },
@@ -49,6 +50,10 @@ pub enum Refusal {
     NoCommit(String),
     #[error("several commits start with {0}; give more of it")]
     AmbiguousCommit(String),
+    #[error("the hub has no rollout, commit or release {0} to return to; `drover history` lists those that it has")]
+    NoTarget(String),
+    #[error("{0} can mean several releases; name the commit instead, with more of its digits")]
+    AmbiguousTarget(String),
     #[error("no wave waits for an approval")]
     NothingToApprove,
     #[error("the wave needs the approval of {0}")]

@@ -9,10 +9,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::planner::without_generated_hash;
-use hub_core::state::backfill::GoalId;
-use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, Column, Fleet, PairId, RollbackTarget};
 use hub_desired::goal::Pair;
 use proto_model::hook::{Event, Hook, Timing};
 use proto_model::printable::truncate;
@@ -83,101 +79,6 @@ pub struct FieldChange {
     pub path: String,
     pub before: Option<String>,
     pub after: Option<String>,
-}
-
-/// The transitions of the bundle's current rollout, including those that it has made already.
-#[must_use]
-pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
-    let earlier = bundle.past.releases().iter().rev().nth(1);
-    let completed = bundle.rollout.is_none().then(|| fleet.delivery().last_completed_pairs(bundle)).flatten();
-    let moved = bundle.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
-    let clusters: BTreeSet<u32> = bundle.goal().keys().chain(bundle.assigned().keys()).chain(moved).copied().collect();
-    let superseded = superseded_pairs(fleet, bundle);
-    let transition = |cluster: u32| {
-        let (assigned, after) = (fleet.assigned(bundle, cluster), fleet.goal(bundle, cluster));
-        let before = match (&bundle.rollout, assigned) {
-            // `previous_pairs` reaches back over unfinished rollouts, whose content this cluster may have.
-            _ if assigned != after => assigned,
-            _ if let Some(pair) = superseded.get(&cluster) => Some(*pair),
-            (Some(rollout), _) => match rollout.previous_pairs.get(&cluster) {
-                Some(previous) => previous.and_then(|pair| fleet.pairs().pair(pair)),
-                None => assigned,
-            },
-            (None, Some(_)) if completed.is_some() => completed.as_ref().and_then(|pairs| pairs.get(&cluster)).copied(),
-            // Without revisions, only the earlier release remembers what an updated cluster had, and not its variables.
-            (None, Some(pair)) => {
-                let mut variants = earlier.iter().flat_map(|release| &release.clusters);
-                variants.find(|(_, members)| members.contains(cluster)).map(|(was, _)| Pair { variant: *was, ..pair })
-            }
-            (None, None) => None,
-        };
-        Transition { cluster, before, after }
-    };
-    clusters
-        .into_iter()
-        .filter(|cluster| fleet.by_number(*cluster).is_some() && !super::hold::is_ahead(bundle, *cluster))
-        .map(transition)
-        .filter(is_known)
-        .collect()
-}
-
-/// The content that clusters got from the unfinished rollouts which the current one has replaced.
-fn superseded_pairs(fleet: &Fleet, bundle: &Bundle) -> BTreeMap<u32, Pair> {
-    let mut pairs = BTreeMap::new();
-    let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return pairs };
-    let earlier = bundle.past.rollouts().iter().rev().filter(|record| record.number < rollout.number);
-    for record in earlier.take_while(|record| record.state != State::Done && !record.is_rollback) {
-        let Some(id) = record.revision.filter(|id| Some(*id) != rollout.revision) else { continue };
-        let content = fleet.delivery().retained_pairs(bundle, GoalId::Revision(id));
-        for (cluster, pair) in
-            content.into_iter().filter(|(cluster, pair)| record.reached.contains(*cluster) && !pair.is_withheld())
-        {
-            pairs.entry(cluster).or_insert(pair);
-        }
-    }
-    pairs
-}
-
-/// A withheld goal has no objects, which must not look like their deletion.
-fn is_known(transition: &Transition) -> bool {
-    !transition.after.is_some_and(|pair| pair.is_withheld())
-}
-
-/// The transitions that a rollback would make.
-#[must_use]
-pub fn rollback_transitions(fleet: &Fleet, bundle: &Bundle, target: &RollbackTarget) -> Vec<Transition> {
-    let transition = |&(cluster, pair): &(u32, Pair)| Transition {
-        cluster,
-        before: fleet.assigned(bundle, cluster),
-        after: Some(pair),
-    };
-    let has_joined = |cluster| fleet.by_number(cluster).is_some_and(|(_, known)| known.key.is_some());
-    let restored = target.pairs.iter().filter(|(cluster, _)| !target.spared.contains(*cluster)).map(transition);
-    let mut transitions: Vec<Transition> =
-        restored.filter(|one| one.before.is_some() || has_joined(one.cluster)).collect();
-    // A bundle that began with another's objects gives them back, and is removed.
-    if !bundle.past.transfers().is_empty() {
-        let kept: BTreeSet<u32> = target.pairs.iter().map(|(cluster, _)| *cluster).collect();
-        let is_removed = |cluster: &u32| {
-            let is_in_fleet = fleet.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none());
-            is_in_fleet && !kept.contains(cluster) && !bundle.goals.other_stages().contains(*cluster)
-        };
-        let removal = |cluster: u32| Transition { cluster, before: fleet.assigned(bundle, cluster), after: None };
-        transitions.extend(bundle.assigned().keys().copied().filter(is_removed).map(removal));
-    }
-    transitions
-}
-
-/// The transitions from the clusters' assignments to a goal that has not started.
-#[must_use]
-pub fn transitions_to(fleet: &Fleet, bundle: &Bundle, wanted: &Column<PairId>) -> Vec<Transition> {
-    let clusters: BTreeSet<u32> = wanted.keys().chain(bundle.assigned().keys()).copied().collect();
-    let transition = |cluster: u32| Transition {
-        cluster,
-        before: fleet.assigned(bundle, cluster),
-        after: fleet.pair_of(wanted.get(&cluster).copied()),
-    };
-    clusters.into_iter().map(transition).filter(is_known).collect()
 }
 
 /// `event` selects the hooks that a cluster runs if it has the bundle already.
@@ -412,6 +313,13 @@ fn is_idle_in_rollback(manifest: &Json) -> bool {
 fn is_regenerated(old: &Identity, new: &Identity) -> bool {
     let [was, now] = [old, new].map(without_generated_hash);
     old.kind.is("", "ConfigMap") && was.is_some() && was == now
+}
+
+/// `None` unless the name may be that of a Kustomize generator's ConfigMap.
+fn without_generated_hash(object: &Identity) -> Option<Identity> {
+    let (stem, hash) = object.name.rsplit_once('-')?;
+    let is_hash = hash.len() == 10 && hash.chars().all(|letter| "2456789bcdfghkmt".contains(letter));
+    is_hash.then(|| Identity { name: format!("{stem}-"), ..object.clone() })
 }
 
 /// Cuts long values so that they start shortly before their first difference.

@@ -1,191 +1,294 @@
-//! Selects the content and the commits that a preview compares, and finds releases that a cluster is waiting for.
+//! Shows what a rollout, an approval or a rollback changes. A command's preview is its decision on a copy of the fleet.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+mod moves;
+mod unreached;
 
-use hub_core::planner::{WaveProgress, wave_groups};
+use hub_core::decisions::{self, operator};
+use hub_core::state::Fleet;
 use hub_core::state::command::RolloutAction;
-use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, Column, Fleet, PairId, RollbackTarget};
-use hub_desired::goal::Pair;
-use hub_desired::waves::{WaveGroup, by_wave, wave_label};
+use hub_delivery::Done;
+use hub_delivery::facts::Act;
+use hub_releases::Moment;
+use hub_releases::facts::{Branch, Clusters, Number, Release, Union, places};
+use hub_releases::obstacles::NoObstacles;
 use proto_model::Digest;
-use roaring::RoaringBitmap;
 
-use super::changes::{self, Transition};
-use super::hold::is_ahead;
-use super::rollback_progress::{RollbackCheck, Unrestored};
+use self::moves::Moves;
+use super::bundle_stage::BundleStage;
+use super::changes::Transition;
+use super::context::Context;
+use super::review::{Reviewed, list_clusters};
+use super::rollback_progress::Unrestored;
+use super::words::attributed_to;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Subject<'a> {
+    /// The stage's newest rollout or rollback.
     CurrentRollout,
-    /// The goal from Git, while it waits behind the current rollout or a pin.
+    /// The newest release, while it waits behind a rollback, a stop or an earlier stage.
     Queued,
-    /// A commit that waits for promotion. It has no release yet.
-    Candidate {
-        commit: &'a str,
-        goal: &'a Column<PairId>,
+    /// The release of this commit.
+    Candidate(&'a str),
+    /// Only the clusters that the approval releases. `commit` can be a goal.
+    Approval {
+        commit: Option<&'a str>,
+        wave: Option<u32>,
     },
-    Rollback(&'a RollbackTarget),
+    Rollback {
+        to: Option<&'a str>,
+    },
 }
 
-#[derive(Debug)]
-pub struct Preview<'a> {
+#[derive(Debug, Default)]
+pub struct Preview {
+    /// The [goal](hub_delivery::facts::Home::goal) of the release that it deploys or returns to.
+    pub goal: Digest,
     pub release: Digest,
     /// Empty if unknown.
-    pub commit: &'a str,
+    pub commit: String,
     /// Older than `commit` if a rollback takes some clusters further back.
-    pub oldest_commit: &'a str,
+    pub oldest_commit: String,
     /// The commits that it replaces, of which the newest counts. None for a first release.
-    pub bases: Vec<&'a str>,
+    pub bases: Vec<String>,
     pub is_rollback: bool,
+    /// Whether [`Subject::Queued`] shows something else.
+    pub has_queued: bool,
     /// Only clusters that change.
     pub transitions: Vec<Transition>,
+    /// The other bundles of the application that change in this stage.
+    pub fellows: Vec<(String, Vec<Transition>)>,
     pub unreached: Unrestored,
+    /// They can name any cluster and bundle.
+    pub notes: Vec<String>,
+    /// The approved wave's position in the policy.
+    pub wave: Option<u32>,
+    /// That wave, and those that follow it without another approval.
+    pub released: Vec<ReleasedWave>,
 }
 
-#[must_use]
-pub fn preview<'a>(check: &RollbackCheck<'a>, subject: Subject<'a>) -> Preview<'a> {
-    let (fleet, bundle) = (check.fleet, check.bundle);
-    let rollout = bundle.rollout.as_deref();
-    let newest = (bundle.past.release(), bundle.past.last_commit().unwrap_or_default());
-    let ((release, commit), mut transitions) = match subject {
+/// One wave that an approval releases, over all its groups.
+#[derive(Debug)]
+pub struct ReleasedWave {
+    pub label: String,
+    /// Those that change.
+    pub clusters: Clusters,
+}
+
+/// `covered` limits it to a caller's clusters. The error is a refusal in words.
+pub fn preview(
+    cx: &Context<'_>,
+    name: &str,
+    subject: Subject<'_>,
+    covered: Option<&Clusters>,
+) -> Result<Preview, String> {
+    let stage = cx.stage(name).ok_or_else(|| format!("{name} has no release yet; `drover status` shows why"))?;
+    let among = covered.map_or_else(|| stage.places().clone(), |own| places::within(stage.places(), own));
+    let scope = Scope { cx, stage, among };
+    let rollback = stage.record.rollouts_of(stage.stage).next_back().filter(|rollout| rollout.is_rollback());
+    match subject {
+        Subject::CurrentRollout if let Some(rollback) = rollback => {
+            let from = rollback.rollback.as_ref().and_then(|rollback| rollback.from);
+            let moves = Moves::back(stage, &scope.among).with_returned(stage, &scope.among, from);
+            Ok(Preview { has_queued: true, ..scope.rollback(cx.fleet, rollback.release, &moves) })
+        }
         Subject::CurrentRollout => {
-            let current = rollout.map(|rollout| (rollout.release, rollout.commit.as_str()));
-            (current.unwrap_or(newest), changes::rollout_transitions(fleet, bundle))
+            let Some(number) = stage.delivery.arrived(name) else { return Ok(Preview::default()) };
+            Ok(scope.rollout(number))
         }
         Subject::Queued => {
-            let queued = bundle.goals.queued().as_ref().map(|queued| (bundle.past.release(), queued.commit.as_str()));
-            (queued.unwrap_or(newest), changes::transitions_to(fleet, bundle, bundle.goals.wanted().0))
+            let queued = stage.app.live().last().map(|newest| scope.pending(newest));
+            let queued = queued.filter(|queued| !queued.transitions.is_empty() || !queued.fellows.is_empty());
+            let refusal =
+                || format!("{name}: no release is queued; `drover rollout diff {name}` shows the current one");
+            Ok(Preview { has_queued: true, ..queued.ok_or_else(refusal)? })
         }
-        Subject::Candidate { commit, goal } => {
-            ((Digest::default(), commit), changes::transitions_to(fleet, bundle, goal))
+        Subject::Candidate(commit) => {
+            let found = stage.delivery.release_at(name, commit).ok();
+            let found = found.filter(|number| stage.app.last_finished(stage.stage) <= Some(*number)).ok_or_else(|| {
+                format!("{name}: commit {commit:.12} is not waiting for promotion; `drover get stages {name}` lists those that are")
+            })?;
+            Ok(scope.pending(&stage.app.releases[found]))
         }
-        Subject::Rollback(target) => {
-            ((target.release, target.commit.as_str()), changes::rollback_transitions(fleet, bundle, target))
+        Subject::Approval { commit, wave } => {
+            scope.approval(&RolloutAction::Approve { commit: commit.map(Into::into), wave })
         }
-    };
-    transitions.retain(|one| one.before != one.after && check.covered.is_none_or(|own| own.contains(one.cluster)));
-    let rolls_back = rollout.is_some_and(|rollout| rollout.is_rollback);
-    let (bases, is_rollback, unreached) = match subject {
-        Subject::Rollback(target) => {
-            let installed = transitions.iter().filter(|one| one.before.is_some());
-            let commits =
-                installed.map(|one| fleet.delivery().assigned_commit(bundle, one.cluster).unwrap_or_default());
-            let commits: BTreeSet<&str> = commits.collect();
-            let bases = if commits.is_empty() { vec![commit] } else { Vec::from_iter(commits) };
-            (bases, true, check.preview(target))
+        Subject::Rollback { to } => {
+            let (after, done) = scope.decide(&RolloutAction::RollBack { to: to.map(Into::into) })?;
+            // The plan has moved some clusters already, so their origin comes from the state before it.
+            let moved = BundleStage::by_id(after.delivery(), stage.id).unwrap_or(stage);
+            Ok(scope.rollback(&after, done.base, &Moves::between(stage, moved, &scope.among)))
         }
-        Subject::CurrentRollout if rolls_back => {
-            let undone = bundle.past.rollouts().back().map_or("", |record| record.commit.as_str());
-            (vec![undone], true, check.unreached(&transitions, rollout))
-        }
-        Subject::CurrentRollout => {
-            (oldest_base(check, last_release(bundle), &transitions), false, check.unreached(&transitions, rollout))
-        }
-        Subject::Queued | Subject::Candidate { .. } => {
-            let settled = rollout.filter(|rollout| rollout.is_rollback || rollout.state == State::Done);
-            let base = settled.map(|rollout| rollout.commit.as_str()).or_else(|| last_release(bundle));
-            (oldest_base(check, base, &transitions), false, check.unreached(&transitions, None))
-        }
-    };
-    // They are listed as unreached, and change only if an operator retries them.
-    if matches!(subject, Subject::CurrentRollout) {
-        transitions.retain(|one| !bundle.is_spared_by_rollback(one.cluster));
     }
-    let bases = if transitions.is_empty() { vec![commit] } else { bases };
-    let oldest_commit = match subject {
-        Subject::Rollback(target) => {
-            let mut commits = bundle.past.revisions().iter().map(|revision| revision.commit.as_str());
-            commits.find(|commit| target.further_back.contains_key(*commit)).unwrap_or(commit)
-        }
-        _ => commit,
-    };
-    Preview { release, commit, oldest_commit, bases, is_rollback, transitions, unreached }
 }
 
-/// The transitions of the bundles that a rollback would exchange objects with, by their names.
-#[must_use]
-pub fn following(check: &RollbackCheck<'_>, target: &RollbackTarget) -> Vec<(String, Vec<Transition>)> {
-    let Some(after) = check.fleet.after_action(check.name, &RolloutAction::RollBack { to: target.id }) else {
-        return Vec::new();
-    };
-    let transitions = |(name, bundle): (&String, &Arc<Bundle>)| {
-        let mut all = changes::transitions_to(&after, bundle, bundle.goal());
-        all.retain(|one| one.before != one.after && check.covered.is_none_or(|own| own.contains(one.cluster)));
-        (name.clone(), all)
-    };
-    let is_partner = |bundle: &Bundle| bundle.turns().is_some_and(|turns| turns.shared_commit.is_none());
-    let following = after.bundles().iter().filter(|(_, bundle)| bundle.followed_rollback() == Some(check.name));
-    following.filter(|(_, bundle)| is_partner(bundle)).map(transitions).collect()
+/// The places of one stage that a preview covers.
+struct Scope<'a> {
+    cx: &'a Context<'a>,
+    stage: BundleStage<'a>,
+    among: Clusters,
 }
 
-/// Completes the transitions of a rename, which would otherwise add all objects under the new name and remove them
-/// under the old one. The spoke updates them in place. `is_visible` says whose content the caller may see.
-pub fn join_renames(check: &RollbackCheck<'_>, transitions: &mut [Transition], is_visible: impl Fn(&str) -> bool) {
-    let RollbackCheck { fleet, replica, name, bundle, .. } = *check;
-    let is_declared = bundle.declaration.declared();
-    let is_changing = |(other, known): &(&String, &Arc<Bundle>)| {
-        *other != name && other.split('/').next() == name.split('/').next() && !known.is_at_goal()
-    };
-    // A bundle on the same side is another new name of a split, or another old name of a merge.
-    let (same_side, counterparts): (Vec<_>, Vec<_>) =
-        fleet.bundles().iter().filter(is_changing).partition(|(_, known)| known.declaration.declared() == is_declared);
-    let share_objects = |one: &Pair, other: &Pair| match (replica.identities(one), replica.identities(other)) {
-        (Some(one), Some(other)) => one.objects.keys().any(|object| other.objects.contains_key(object)),
-        _ => false,
-    };
-
-    for transition in transitions {
-        let cluster = transition.cluster;
-        let (own, missing) = match transition {
-            Transition { before: missing @ None, after: Some(own), .. } if is_declared => (*own, missing),
-            Transition { before: Some(own), after: missing @ None, .. } if !is_declared => (*own, missing),
-            _ => continue,
-        };
-        let mut matching = counterparts.iter().filter_map(|(other, known)| {
-            let content = exchanged_content(fleet, known, cluster)?;
-            share_objects(&own, &content).then_some((other, known, content))
+impl Scope<'_> {
+    fn decide(&self, action: &RolloutAction) -> Result<(Fleet, Done), String> {
+        let Self { cx, stage, .. } = self;
+        let (after, done) = decisions::preview(cx.fleet, cx.library(), &cx.inputs, |turn| {
+            operator::try_action(turn, stage.name, action)
         });
-        let (Some((other, known, content)), None) = (matching.next(), matching.next()) else { continue };
-        let merges_into_existing = !is_declared && fleet.assigned(known, cluster).is_some();
-        let mut same_side_content = same_side.iter().filter_map(|(_, known)| exchanged_content(fleet, known, cluster));
-        let is_split_or_merge = merges_into_existing || same_side_content.any(|pair| share_objects(&pair, &content));
-        if is_visible(other) && !is_split_or_merge {
-            *missing = Some(content);
+        Ok((after, done.map_err(|refused| refused.to_string())?))
+    }
+
+    fn describe(&self, release: Option<Number>, moves: &Moves) -> Preview {
+        let stage = self.stage;
+        let content = release.and_then(|number| stage.app.releases.find(number)).map(|release| release.content);
+        let commit = release.map_or("", |number| stage.commit(number));
+        let others = stage
+            .delivery
+            .members(stage.app.id)
+            .filter(|(id, other)| *id != stage.id && other.spec.stage() == stage.stage);
+        let fellows = others.map(|(_, other)| (other.spec.name.clone(), moves.transitions(other)));
+        let fellows = Vec::from_iter(fellows.filter(|(_, transitions)| !transitions.is_empty()));
+        let names = Vec::from_iter(fellows.iter().map(|(name, _)| name.as_str())).join(", ");
+        Preview {
+            goal: stage.bundle.spec.home.map(|home| home.goal(release)).unwrap_or_default(),
+            release: content.map(|content| stage.bundle.release_digest(content)).unwrap_or_default(),
+            commit: commit.into(),
+            oldest_commit: commit.into(),
+            bases: vec![commit.into()],
+            transitions: moves.transitions(stage.bundle),
+            notes: Vec::from_iter(
+                (!names.is_empty()).then(|| format!("this also changes {names}, of the same application")),
+            ),
+            fellows,
+            ..Preview::default()
         }
     }
-}
 
-/// The content that a declared bundle will have in a cluster, or that a bundle which Git has dropped still has there.
-fn exchanged_content(fleet: &Fleet, bundle: &Bundle, cluster: u32) -> Option<Pair> {
-    if bundle.declaration.declared() {
-        fleet.goal(bundle, cluster).filter(|pair| !pair.is_withheld())
-    } else {
-        fleet.assigned(bundle, cluster)
+    fn forward(&self, release: &Release, moves: &Moves) -> Preview {
+        let mut preview = self.describe(Some(release.number), moves);
+        // A cluster that is further behind gets the commits in between too.
+        let origins = moves.origins();
+        if !origins.is_empty() || !preview.transitions.is_empty() {
+            preview.bases = origins.first().map(|oldest| self.stage.commit(*oldest).to_owned()).into_iter().collect();
+        }
+        preview.unreached = unreached::of_rollout(self.cx, self.stage, release, &moves.places());
+        preview
+    }
+
+    /// It includes the changes that the rollout has made already.
+    fn rollout(&self, number: Number) -> Preview {
+        let release = &self.stage.app.releases[number];
+        let moves = Moves::forward(self.stage, release, &self.among).with_updated(self.stage, release, &self.among);
+        let mut preview = self.forward(release, &moves);
+        preview.notes.extend(self.review(release));
+        preview
+    }
+
+    fn pending(&self, release: &Release) -> Preview {
+        self.forward(release, &Moves::forward(self.stage, release, &self.among))
+    }
+
+    fn review(&self, release: &Release) -> impl Iterator<Item = String> + use<> {
+        let notes = Reviewed::of(self.cx.fleet, self.stage, release).map(Reviewed::notes);
+        notes.into_iter().flatten().map(String::from)
+    }
+
+    fn approval(&self, action: &RolloutAction) -> Result<Preview, String> {
+        let (after, done) = self.decide(action)?;
+        let Some((number, index)) = done.release.zip(done.wave) else { return Ok(Preview::default()) };
+        let (stage, release) = (self.stage, &self.stage.app.releases[number]);
+        let waves = released_waves(BundleStage::by_id(after.delivery(), stage.id).unwrap_or(stage), number, index);
+        let moves = Moves::forward(stage, release, &(waves.iter().map(|wave| &wave.clusters).union() & &self.among));
+        let mut preview = self.forward(release, &moves);
+        let changing = moves.places();
+        let waves = waves
+            .into_iter()
+            .map(|wave| ReleasedWave { clusters: places::clusters_of(&(wave.clusters & &changing)), ..wave });
+        preview.released = waves.filter(|wave| !wave.clusters.is_empty()).collect();
+        preview.wave = stage.wave(number, index).map(|wave| wave.group.wave);
+        preview.notes.extend(self.review(release));
+        if let Some(newer) = stage.delivery.arrived(stage.name).filter(|newer| *newer > number) {
+            preview.notes.push(format!("the newer commit {:.8} is not part of this approval", stage.commit(newer)));
+        }
+        if stage.app.header.paused.contains(&stage.stage) {
+            let by = stage
+                .record
+                .last_decision(stage.stage, &[Act::Pause])
+                .map(|pause| attributed_to(&pause.by.name, &pause.by.reason));
+            let (name, by) = (stage.name, by.map(|by| format!(" {by}")).unwrap_or_default());
+            let pause =
+                format!("the rollout of {name} is paused{by}; no wave starts before `drover rollout resume {name}`");
+            if matches!(action, RolloutAction::Approve { commit: None, wave: None }) {
+                return Err(format!("{pause}. Approve after that, or now with --wave NAME"));
+            }
+            preview.notes.push(format!("warning: {pause}"));
+        }
+        Ok(preview)
+    }
+
+    /// `after` is the fleet in which the rollback is in force.
+    fn rollback(&self, after: &Fleet, base: Option<Number>, moves: &Moves) -> Preview {
+        let stage = self.stage;
+        let mut preview = Preview { is_rollback: true, ..self.describe(base, moves) };
+        let origins = moves.origins();
+        if !origins.is_empty() {
+            preview.bases = origins.into_iter().map(|number| stage.commit(number).to_owned()).collect();
+        }
+        for (number, own) in moves.destinations().into_iter().rev().filter(|(number, _)| Some(*number) < base) {
+            let (target, commit) = (&preview.commit, stage.commit(number));
+            let Some(listed) = list_clusters(after, &own).filter(|_| commit != target) else { continue };
+            preview.notes.push(format!(
+                "warning: commit {target:.8} has failed in, or was never cleared for, {listed}, so the rollback there goes \
+                 to commit {commit:.8}"
+            ));
+            preview.oldest_commit = commit.into();
+        }
+        let target = base.and_then(|number| stage.app.releases.find(number));
+        if target.is_some_and(|target| target.marks.branch == Branch::Removed) {
+            preview.notes.push(format!(
+                "warning: a force-push has removed commit {:.8} from the branch; if you did not mean it, choose another \
+                 release with --to",
+                preview.commit
+            ));
+        }
+        preview.unreached = unreached::of_rollback(self.cx, after, stage.name, &places::clusters_of(&self.among));
+        preview
     }
 }
 
-/// `base`, or an older commit that a changing cluster still runs. That cluster gets the commits in between too.
-fn oldest_base<'a>(check: &RollbackCheck<'a>, base: Option<&'a str>, transitions: &[Transition]) -> Vec<&'a str> {
-    let RollbackCheck { fleet, name, bundle, .. } = *check;
-    let Some(base) = base else { return Vec::new() };
-    let lacking = fleet.lacking(bundle, base);
-    let behind = transitions.iter().filter(|change| change.before.is_some() && lacking.contains(change.cluster));
-    let commits = behind.filter_map(|change| fleet.delivery().assigned_commit(bundle, change.cluster));
-    let commits = BTreeSet::from_iter(commits.filter(|commit| !commit.is_empty()));
-    vec![commits.into_iter().min_by(|left, right| fleet.commit_order(name, left, right)).unwrap_or(base)]
+/// The position of the wave with this name, in the policy of the commit's release or else in the newest that has one.
+pub fn wave_named(fleet: &Fleet, name: &str, commit: Option<&str>, wave: &str) -> Result<u32, String> {
+    let found = BundleStage::of(fleet.delivery(), name).and_then(|stage| {
+        let only = commit.and_then(|commit| stage.delivery.release_at(name, commit).ok());
+        let releases =
+            stage.record.releases.iter().rev().filter(|(number, _)| only.is_none_or(|only| only == **number));
+        let mut policies = releases.filter_map(|(_, notes)| notes.of_stage(stage.stage)).map(|spec| &spec.policy);
+        policies.find_map(|policy| (0..).zip(&policy.waves).find(|(_, own)| own.name.as_deref() == Some(wave)))
+    });
+    let unknown = || format!("{name} has no wave \"{wave:.64}\"; `drover rollout describe {name}` lists its waves");
+    found.map(|(index, _)| index).ok_or_else(unknown)
 }
 
-/// The commit of the last release before the current one that completed, or that a rollback returned to.
-fn last_release(bundle: &Bundle) -> Option<&str> {
-    let mut records = bundle.past.rollouts().iter().rev().filter(|_| bundle.rollout.is_some());
-    let record = records.find(|record| record.is_rollback || record.state == State::Done);
-    let revision = || Some(bundle.last_completed_revision()?.commit.as_str());
-    let release = || {
-        Some(bundle.past.releases().iter().rev().nth(1).filter(|_| bundle.past.rollouts().is_empty())?.commit.as_str())
+/// Each has places.
+fn released_waves(stage: BundleStage<'_>, number: Number, approved: usize) -> Vec<ReleasedWave> {
+    let moment = Moment { now: 0, obstacles: &NoObstacles };
+    let release = &stage.app.releases[number];
+    let is_approved = |index: usize| {
+        let both = release.marks.waves.get(index).zip(release.declaration.waves.get(index));
+        index == approved || both.is_some_and(|(mark, wave)| mark.approvals >= wave.approvals)
     };
-    record.map(|record| record.commit.as_str()).or_else(revision).or_else(release)
+    let reports = hub_releases::waves(&stage.delivery.rules, stage.app, moment, number, stage.stage).into_iter();
+    let mut released: Vec<ReleasedWave> = Vec::new();
+    for report in reports.skip_while(|report| report.index < approved).take_while(|report| is_approved(report.index)) {
+        let Some(wave) = stage.wave(number, report.index) else { continue };
+        let whole = hub_desired::waves::WaveGroup { wave: wave.group.wave, group: String::new() };
+        let (label, clusters) =
+            (hub_desired::waves::wave_label(wave.policy(), &whole), report.members - report.skipped);
+        match released.last_mut().filter(|last| last.label == label) {
+            Some(last) => last.clusters |= clusters,
+            None => released.push(ReleasedWave { label, clusters }),
+        }
+    }
+    released
 }
 
 /// Content for a cluster that it is not assigned yet.
@@ -199,28 +302,20 @@ pub struct Waiting {
 
 #[must_use]
 pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
-    let (bundle, number) = (fleet.bundles().get(name)?, fleet.clusters().get(cluster)?.number);
-    let (assigned, goal) = (fleet.assigned(bundle, number), fleet.goal(bundle, number));
-    if goal.is_some_and(|pair| pair.is_withheld()) || fleet.delivery().is_stray(bundle, number) {
-        return None;
-    }
-    let is_queued = assigned == goal || is_ahead(bundle, number);
-    let commit = match &bundle.rollout {
-        _ if is_queued => {
-            let queued = bundle
-                .goals
-                .queued()
-                .as_ref()
-                .filter(|queued| queued.goal.get(&number) != bundle.assigned().get(&number));
-            queued?.commit.as_str()
-        }
-        Some(rollout) => rollout.commit.as_str(),
-        None => bundle.past.last_commit().unwrap_or_default(),
+    let stage = BundleStage::of(fleet.delivery(), name)?;
+    let own = Clusters::from([stage.place(fleet.clusters().get(cluster)?.number)?]);
+    let (newest, arrived) = (stage.app.live().last()?, stage.delivery.arrived(name));
+    let back = Moves::back(stage, &own);
+    let (subject, number, is_queued) = if back.transitions(stage.bundle).is_empty() {
+        Moves::forward(stage, newest, &own).transitions(stage.bundle).first()?;
+        let is_rolled_back = stage.record.rollouts_of(stage.stage).next_back().is_some_and(|last| last.is_rollback());
+        ("A newer release", Some(newest.number), is_rolled_back || arrived != Some(newest.number))
+    } else {
+        ("A rollback", back.destinations().into_keys().next(), false)
     };
-    let is_rollback = !is_queued && bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback);
-    let is_stopped = !is_rollback && fleet.delivery().is_rejected(bundle, bundle.goals.wanted().0);
-    let subject = if is_rollback { "A rollback" } else { "A newer release" };
+    let is_stopped = number == Some(newest.number) && !newest.is_open(stage.stage);
     let state = if is_stopped { "was aborted or rolled back" } else { "is waiting for this cluster" };
+    let commit = number.map_or("", |number| stage.commit(number));
     let id = if commit.is_empty() { String::new() } else { format!(" (commit {commit:.8})") };
     let flag = if is_queued { " --queued" } else { "" };
     let message = format!(
@@ -228,25 +323,4 @@ pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
          {name}{flag}` shows its changes, and `drover explain {cluster} {name}` why it waits."
     );
     Some(Waiting { commit: commit.into(), is_queued, message })
-}
-
-/// One wave that an approval releases, over all its groups.
-#[derive(Debug)]
-pub struct ReleasedWave {
-    pub label: String,
-    pub clusters: RoaringBitmap,
-}
-
-/// The approved wave, and those that follow it without another approval.
-#[must_use]
-pub fn released_waves(fleet: &Fleet, bundle: &Bundle, approved: u32) -> Vec<ReleasedWave> {
-    let Some(rollout) = &bundle.rollout else { return Vec::new() };
-    let released = WaveProgress::of(bundle, rollout).released_by(approved);
-    let waves =
-        by_wave(&wave_groups(fleet, bundle, &rollout.policy)).into_iter().filter(|(wave, _)| released.contains(wave));
-    let describe = |(wave, members): (u32, RoaringBitmap)| ReleasedWave {
-        label: wave_label(&rollout.policy, &WaveGroup { wave, group: String::new() }),
-        clusters: members - &rollout.skipped.0,
-    };
-    waves.map(describe).collect()
 }

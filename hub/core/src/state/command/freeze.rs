@@ -17,8 +17,6 @@ pub enum FreezeCommand {
     Remove {
         id: String,
     },
-    /// Releases the assignments that are still parked after their freeze, because the planner has not replaced them.
-    Unpark,
     /// Only the leader evaluates schedules, because replicas may have other clocks and time zone data.
     Enter {
         id: String,
@@ -45,6 +43,6 @@ pub enum FreezeAction {
     Start { spec: Box<FreezeSpec>, duration_millis: u64 },
     /// Ends freezes that operators started.
     End { names: Vec<String> },
-    /// Lets the goal with this digest pass the freezes that are active now.
-    Expedite { bundle: String, goal: Digest },
+    /// Expedites the stage's newest release, and lets it pass freezes. `goal` is as for an action on a rollout.
+    Expedite { bundle: String, goal: Option<Digest> },
 }

@@ -22,6 +22,9 @@ pub struct OperatorRequest {
     pub groups: Vec<String>,
     #[serde(rename = "deed")]
     pub action: OperatorAction,
+    /// The leader's result or refusal, for an action that concerns delivery. A client leaves it `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer: Option<Result<String, String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -71,14 +74,15 @@ pub enum OperatorAction {
     },
     Rollout {
         bundle: String,
-        /// Digest of the goal that the operator reviewed. The action is refused for any other.
-        goal: Digest,
+        /// The [goal](hub_delivery::Delivery::goal) that the operator reviewed. An approval is for that release, and any
+        /// other action is refused once the stage has a newer one. `None` accepts any.
+        goal: Option<Digest>,
         #[serde(rename = "order")]
         action: RolloutAction,
     },
     ApproveDeletions {
         bundle: String,
-        /// The [`held_digest`](crate::state::held_digest) of the deletions that the operator reviewed.
+        /// The [`held_digest`](hub_delivery::held_digest) of the deletions that the operator reviewed.
         shown: Digest,
     },
     Access(AccessAction),
@@ -110,33 +114,33 @@ pub struct BulkSuspension {
     pub duration_millis: Option<u64>,
 }
 
+/// A [`hub_delivery::Verb`] with the names of clusters. A commit can be abbreviated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum RolloutAction {
-    /// Starts no further clusters.
     Pause,
-    /// Continues after a pause or despite failures.
     Resume,
+    /// By default, the first waiting wave of the newest release that has one.
     Approve {
+        commit: Option<String>,
         /// Index in the policy.
-        wave: u32,
+        wave: Option<u32>,
     },
-    /// Gives one or all failed clusters a new deadline, or restarts an aborted rollout.
-    Retry { cluster: Option<String> },
-    /// Excludes a cluster from this rollout.
-    Skip { cluster: String },
-    /// Stops the rollout. Its content is not retried automatically.
+    Retry {
+        cluster: Option<String>,
+    },
+    Skip {
+        cluster: String,
+    },
     Abort,
-    /// Stops the rollout and starts the queued one.
     Supersede,
-    /// Ignores soaks, windows and failure budgets.
     Expedite,
-    /// Returns all clusters to an older revision, or a release without one, and pins it, whatever Git says.
-    RollBack { to: Digest },
-    /// Follows Git again after a rollback.
+    RollBack {
+        /// A rollout's number, a commit, a release or a goal. By default, the release before the one that clusters run.
+        to: Option<String>,
+    },
     Unpin,
-    /// Starts an eligible commit in a later stage, and approves a wave: by default the next that needs it.
-    Promote { commit: String, wave: Option<u32> },
-    /// Starts a commit in a later stage although the earlier ones have not proven it.
-    Hotfix { commit: String },
+    Hotfix {
+        commit: String,
+    },
 }

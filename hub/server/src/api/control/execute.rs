@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use hub_core::access::Role;
-use hub_core::planner::guard;
+use hub_core::decisions::operator;
 use hub_core::state::command::{FreezeAction, OperatorAction, OperatorRequest, RolloutAction, Token};
 use hub_core::state::{CommandResult, Fleet};
+use hub_delivery::held_digest;
+use hub_releases::rules::holds::Hold;
 use hub_views::status::StatusSource as _;
+use hub_views::status::context::Context;
 use proto_model::Digest;
 use proto_model::replica_token::ReplicaToken;
 use proto_model::token::JoinToken;
@@ -15,6 +18,7 @@ use proto_wire::control::{ApproveDeletions, CreateJoinToken, ExecuteRequest, Exe
 use tonic::{Code, Status};
 
 use super::names::suspension_scope;
+use super::rollout_actions::{Steering, digest};
 use super::suspensions::BulkRequest;
 use crate::api::auth::{Caller, to_status};
 use crate::api::invalid::invalid_field;
@@ -24,7 +28,7 @@ use crate::limits;
 use crate::replicas::Replicas;
 use crate::runtime::unix_millis;
 use crate::status::StatusStore;
-use crate::storage::LogReader;
+use crate::storage::{BodyCache, LogReader};
 
 /// Default lifetime of a join token.
 const TTL_SECS: u64 = 3600;
@@ -36,6 +40,7 @@ fn response(applied_index: u64, stored: &str, hint: &str, token: String) -> Exec
 
 pub(super) struct Commands {
     identity: Arc<Identity>,
+    bodies: Arc<BodyCache>,
     status: Arc<StatusStore>,
     replicas: Replicas,
     leader: LeaderHandle,
@@ -45,11 +50,12 @@ pub(super) struct Commands {
 impl Commands {
     pub(super) fn new(
         identity: Arc<Identity>,
+        bodies: Arc<BodyCache>,
         status: Arc<StatusStore>,
         replicas: Replicas,
         leader: LeaderHandle,
     ) -> Self {
-        Self { log: replicas.log(), identity, status, replicas, leader }
+        Self { log: replicas.log(), identity, bodies, status, replicas, leader }
     }
 
     /// Authorizes and executes a command. Neither its result nor its error names a bundle outside the caller's scope.
@@ -136,18 +142,38 @@ impl Commands {
             }
             Command::ReplaceCluster(args) => (OperatorAction::ReplaceCluster(known(args.cluster)?), String::new()),
             Command::RevokeCluster(args) => (OperatorAction::RevokeCluster(known(args.cluster)?), String::new()),
-            Command::SteerRollout(args) => {
-                (super::rollout_actions::action(fleet, &self.status, &request_id, args)?, String::new())
-            }
-            Command::PromoteCommit(args) => {
-                (super::promotion::action(fleet, &self.status, &request_id, args)?, String::new())
+            steering @ (Command::SteerRollout(_) | Command::PromoteCommit(_) | Command::ApproveDeletions(_)) => {
+                return self.steer(caller, request_id, reason, steering).await;
             }
             Command::ApproveRewind(args) => {
                 (OperatorAction::ApproveRewind { source: args.source, commit: args.head }, String::new())
             }
-            Command::ApproveDeletions(args) => (approve_deletions(fleet, &request_id, &args)?, String::new()),
         };
         self.submit(caller, request_id, reason, action, token).await
+    }
+
+    async fn steer(
+        &self,
+        caller: &Caller,
+        request_id: String,
+        reason: String,
+        command: Command,
+    ) -> Result<ExecuteResponse, Status> {
+        let fleet = caller.state.fleet();
+        // A retry finds the state that the command itself has changed.
+        if let Some(done) = fleet.requests().get(&request_id) {
+            return Ok(response(caller.state.index, &done.answer, "", String::new()));
+        }
+        let steering = Steering { fleet, status: &self.status, bodies: &self.bodies };
+        let (action, warnings) = match command {
+            Command::SteerRollout(args) => steering.steer(args)?,
+            Command::PromoteCommit(args) => steering.promote(args)?,
+            Command::ApproveDeletions(args) => (approve_deletions(fleet, &self.status, args), Vec::new()),
+            _ => return Err(Status::internal("the command is not about a rollout")),
+        };
+        let mut response = self.submit(caller, request_id, reason, action, String::new()).await?;
+        response.message.extend(warnings.iter().flat_map(|warning| ["; ", warning.as_str()]));
+        Ok(response)
     }
 
     async fn submit(
@@ -158,25 +184,20 @@ impl Commands {
         action: OperatorAction,
         token: String,
     ) -> Result<ExecuteResponse, Status> {
-        let fleet = caller.state.fleet();
         let groups = approver_groups(caller, &action);
-        let act =
-            OperatorRequest { request: request_id, actor: caller.actor(), reason, groups, action: action.clone() };
+        let act = OperatorRequest {
+            request: request_id,
+            actor: caller.actor(),
+            reason,
+            groups,
+            action: action.clone(),
+            answer: None,
+        };
         let done = self.leader.operate(act).await.map_err(|error| match error {
             CommandError::Rejected(reason) => Status::failed_precondition(reason + &self.status_hint(&action)),
             other => Status::unavailable(other.to_string()),
         })?;
-        let hint = super::rollout_actions::warning(fleet, &action).unwrap_or_else(|| self.status_hint(&action));
-        let mut result = CommandResult::decode(&done.message);
-        if let Some(policy) = super::rollout_actions::policy(fleet, &action) {
-            result = result.with_wave_names(policy);
-        }
-        Ok(ExecuteResponse {
-            applied_index: done.index,
-            code: result.code.into(),
-            message: result.message + &hint,
-            token,
-        })
+        Ok(response(done.index, &done.message, &self.status_hint(&action), token))
     }
 
     async fn propose_bulk(
@@ -193,7 +214,14 @@ impl Commands {
         let (action, warnings) = bulk.action(caller, &self.status)?;
         let done = self
             .leader
-            .operate(OperatorRequest { groups: Vec::new(), request, actor: caller.actor(), reason, action })
+            .operate(OperatorRequest {
+                groups: Vec::new(),
+                request,
+                actor: caller.actor(),
+                reason,
+                action,
+                answer: None,
+            })
             .await?;
         let hint: String = warnings.iter().flat_map(|warning| [". ", warning.as_str()]).collect();
         Ok(response(done.index, &done.message, &hint, String::new()))
@@ -210,6 +238,7 @@ impl Commands {
                 actor: operator,
                 reason,
                 action: OperatorAction::Backup,
+                answer: None,
             })
             .await?
             .index)
@@ -229,16 +258,11 @@ impl Commands {
                 super::freezes::others_hint(self.log.state().fleet(), names)
             }
             OperatorAction::Rollout { bundle, action: RolloutAction::Expedite, .. } => {
-                let known = self.log.state().fleet().bundles().get(bundle).cloned();
-                let is_frozen =
-                    known.is_some_and(|one| one.assignments.frozen().clusters.0.iter().any(|at| one.awaits_thaw(at)));
+                let state = self.log.state();
+                let cx = Context::new(state.fleet(), &*self.status);
+                let is_frozen = cx.waiting(bundle).iter().any(|waiting| waiting.hold == Hold::Frozen);
                 if is_frozen { ". Frozen clusters still wait, unless an admin adds --through-freeze" } else { "" }
                     .into()
-            }
-            OperatorAction::Rollout { bundle, action: RolloutAction::Retry { cluster: None }, .. }
-                if self.log.state().fleet().bundles().get(bundle).is_some_and(|one| one.goals.pinned().is_some()) =>
-            {
-                format!(". A rollback has pinned {bundle}; to follow Git again, run `drover rollback {bundle} --unpin`")
             }
             OperatorAction::RemoveCluster(_) => "; its objects keep their owner labels".into(),
             OperatorAction::Leave { cluster, .. } if !self.log.state().fleet().clusters().contains_key(cluster) => {
@@ -322,14 +346,11 @@ pub(crate) fn validate(request_id: &str, reason: &str) -> Result<(), Status> {
 
 /// The caller's groups that an approval may need. No others are stored, and none before a policy can name them.
 fn approver_groups(caller: &Caller, action: &OperatorAction) -> Vec<String> {
-    let OperatorAction::Rollout {
-        bundle, action: RolloutAction::Approve { .. } | RolloutAction::Promote { .. }, ..
-    } = action
-    else {
+    let OperatorAction::Rollout { bundle, action: RolloutAction::Approve { .. }, .. } = action else {
         return Vec::new();
     };
-    let bundle = caller.state.fleet().bundles().get(bundle);
-    let is_named = |group: &&String| bundle.is_some_and(|bundle| bundle.approver_groups().any(|named| named == *group));
+    let delivery = caller.state.fleet().delivery();
+    let is_named = |group: &&String| operator::approver_groups(delivery, bundle).any(|named| named == *group);
     caller.claims.principal.groups.iter().filter(is_named).cloned().collect()
 }
 
@@ -351,28 +372,10 @@ fn remove(cluster: String, deletes_objects: bool, now: bool) -> Result<OperatorA
     }
 }
 
-/// Approves the deletions that the guard holds now. If the request names the set that was shown, it must still match.
-fn approve_deletions(fleet: &Fleet, request_id: &str, args: &ApproveDeletions) -> Result<OperatorAction, Status> {
-    let known = fleet.bundles().get(&args.bundle);
-    let moves = known.map(|bundle| guard::held(fleet, bundle)).unwrap_or_default();
-    let shown = guard::held_digest(&moves);
-    let action = OperatorAction::ApproveDeletions { bundle: args.bundle.clone(), shown };
-    // A retry may arrive when nothing is held any more; the log remembers the request's result.
-    if fleet.requests().contains_key(request_id) {
-        return Ok(action);
-    }
-    if moves.is_empty() {
-        return Err(Status::failed_precondition(format!(
-            "the deletion guard holds nothing for bundle {:?}; `drover status` shows what is held",
-            args.bundle
-        )));
-    }
-    if !args.goal.is_empty() && args.goal[..] != shown.0[..] {
-        return Err(Status::failed_precondition(format!(
-            "the held deletions of bundle {} changed after they were shown; review them again with `drover \
-                 explain`",
-            args.bundle
-        )));
-    }
-    Ok(action)
+/// Approves the deletions that were shown, or else those that the guard holds now.
+fn approve_deletions(fleet: &Fleet, status: &StatusStore, args: ApproveDeletions) -> OperatorAction {
+    let held_now = || held_digest(&Context::new(fleet, status).held_deletions(&args.bundle));
+    // A digest of another length is not that of the held deletions either.
+    let shown = digest(&args.goal).unwrap_or(Some(Digest::default())).unwrap_or_else(held_now);
+    OperatorAction::ApproveDeletions { bundle: args.bundle, shown }
 }

@@ -9,6 +9,7 @@ use proto_wire::control::execute_request::Command;
 use proto_wire::control::{EndFreeze, ExpediteThroughFreeze, StartFreeze};
 use tonic::Status;
 
+use super::names::unknown_bundle;
 use crate::ROOT_SOURCE;
 use crate::api::auth::Caller;
 use crate::api::invalid::invalid_field;
@@ -49,7 +50,7 @@ fn start(fleet: &Fleet, request: StartFreeze, reason: &str) -> Result<FreezeActi
         return Err(invalid_field("start_freeze", message));
     }
     let spec = Box::new(spec.normalized(ROOT_SOURCE));
-    if let Some(name) = spec.except_bundles.iter().find(|name| !fleet.bundles().contains_key(*name)) {
+    if let Some(name) = spec.except_bundles.iter().find(|name| fleet.bundle(name).is_none()) {
         return Err(unknown_bundle(name));
     }
     if fleet.membership().clusters_to_freeze(&spec.selector).is_empty() {
@@ -92,22 +93,15 @@ fn expedite(
     fleet: &Fleet,
     ExpediteThroughFreeze { bundle, commit }: ExpediteThroughFreeze,
 ) -> Result<FreezeAction, Status> {
-    let known = fleet.bundles().get(&bundle).ok_or_else(|| unknown_bundle(&bundle))?;
-    let current = known.rollout.as_ref().map(|rollout| rollout.commit.as_str());
-    let current = current.or(known.past.last_commit()).unwrap_or_default();
-    if !current.starts_with(&commit) {
-        let is_next = fleet.delivery().next_candidate(known).is_some_and(|next| next.has_commit(&commit))
-            || known.goals.queued().as_ref().is_some_and(|queued| queued.commit.starts_with(&commit));
-        let next = match is_next && known.goals.pinned().is_none() {
-            true => format!("start the newer commit with `drover rollout supersede {bundle}` first"),
-            false => format!("review it with `drover rollout diff {bundle}`"),
-        };
-        return Err(Status::failed_precondition(format!("{bundle} now deploys commit {current}; {next}")));
+    let home = fleet.bundle(&bundle).ok_or_else(|| unknown_bundle(&bundle))?.spec.home;
+    let delivery = fleet.delivery();
+    let arrived = delivery.arrived(&bundle);
+    if !commit.is_empty() && delivery.release_at(&bundle, &commit.to_ascii_lowercase()).ok() != arrived {
+        let notes = home.zip(arrived).and_then(|(home, number)| delivery.records.get(&home.app)?.releases.get(&number));
+        return Err(Status::failed_precondition(format!(
+            "{bundle} now deploys commit {}; review it with `drover rollout diff {bundle}`",
+            notes.map_or("", |notes| &notes.commit)
+        )));
     }
-    Ok(FreezeAction::Expedite { goal: fleet.delivery().goal_digest(known), bundle })
-}
-
-fn unknown_bundle(name: &str) -> Status {
-    let name: String = name.chars().take(200).collect();
-    Status::not_found(format!("bundle {name:?} not found; list bundles with `drover get bundles`"))
+    Ok(FreezeAction::Expedite { goal: Some(delivery.goal(&bundle).unwrap_or_default()), bundle })
 }

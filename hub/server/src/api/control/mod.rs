@@ -4,7 +4,6 @@ mod actions;
 mod execute;
 mod freezes;
 mod names;
-mod promotion;
 mod rollout_actions;
 mod suspensions;
 
@@ -58,7 +57,13 @@ impl ControlService {
             log: replicas.log(),
             sources: SourceRefresher::new(triggers, replicas.clone()),
             status: Arc::clone(&status),
-            commands: Arc::new(Commands::new(Arc::clone(&identity), status, replicas.clone(), leader)),
+            commands: Arc::new(Commands::new(
+                Arc::clone(&identity),
+                Arc::clone(&bodies),
+                status,
+                replicas.clone(),
+                leader,
+            )),
             backups: BackupWriter::new(identity, bodies, replicas),
         }
     }

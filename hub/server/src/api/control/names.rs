@@ -15,9 +15,13 @@ pub(super) fn suspension_scope(
     }
     // A retry may arrive after the bundle was removed; the log remembers the request's result.
     let is_retry = fleet.requests().contains_key(request_id);
-    if is_retry || fleet.bundles().contains_key(&bundle) || fleet.holds().suspensions_of(cluster).contains_key(&bundle)
-    {
+    if is_retry || fleet.bundle(&bundle).is_some() || fleet.holds().suspensions_of(cluster).contains_key(&bundle) {
         return Ok(Some(bundle));
     }
-    Err(Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`")))
+    Err(unknown_bundle(&bundle))
+}
+
+pub(super) fn unknown_bundle(name: &str) -> Status {
+    let name: String = name.chars().take(200).collect();
+    Status::not_found(format!("bundle {name:?} not found; list bundles with `drover get bundles`"))
 }

@@ -88,9 +88,8 @@ fn query(target: &SuspensionTarget, is_resume: bool) -> Result<SuspensionQuery<'
 
 fn select(caller: &Caller, query: &SuspensionQuery<'_>) -> Result<SuspensionTargets, Status> {
     let fleet = caller.state.fleet();
-    let is_known = |name: &str| {
-        fleet.bundles().contains_key(name) && caller.visible().is_none_or(|one| one.has_bundle(fleet, name))
-    };
+    let is_known =
+        |name: &str| fleet.bundle(name).is_some() && caller.visible().is_none_or(|one| one.has_bundle(fleet, name));
     query.select(fleet, &caller.rights).map_err(|cause| match (cause, query.bundle) {
         (_, Some(bundle)) if !is_known(bundle) => {
             let name: String = bundle.chars().take(200).collect();

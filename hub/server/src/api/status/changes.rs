@@ -4,19 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_core::access::Coverage;
-use hub_core::state::{Bundle, Column, Fleet, PairId, RollbackTarget};
+use hub_core::state::Fleet;
+use hub_desired::source::catalog::spec::RollbackHooks;
 use hub_desired::source::commit_link::commit_url;
 use hub_views::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
+use hub_views::status::context::Context;
 use hub_views::status::coverage::Review;
-use hub_views::status::preview::{Preview, ReleasedWave, Subject, following, join_renames, preview, released_waves};
-use hub_views::status::{
-    RollbackCheck, UnrestoredCluster, further_back_warnings, linked_rollback_note, newer_commit_note, review_notes,
-    withdrawn_target_warning,
-};
+use hub_views::status::preview::{Preview, ReleasedWave, Subject, preview, wave_named};
+use hub_views::status::rollback_progress::UnrestoredCluster;
 use proto_model::hook::Event;
 use proto_model::limits;
 use proto_wire::{Timestamp, status as wire};
-use roaring::RoaringBitmap;
 use tonic::Status;
 
 use super::fleet_wire::count;
@@ -109,8 +107,9 @@ impl<'a> CommitLog<'a> {
         }
     }
 
-    fn range(&self, bundle: &str, preview: &Preview<'_>) -> wire::CommitRange {
-        let found = range::between(&self.notes, bundle, &preview.bases, preview.oldest_commit);
+    fn range(&self, bundle: &str, preview: &Preview) -> wire::CommitRange {
+        let bases = Vec::from_iter(preview.bases.iter().map(String::as_str));
+        let found = range::between(&self.notes, bundle, &bases, &preview.oldest_commit);
         // Only a rollback goes backwards. For a rollout, it means that its own commit has no note.
         let is_unknown = found.is_undone && !preview.is_rollback;
         wire::CommitRange {
@@ -136,59 +135,48 @@ fn rollout_changes(
     let (fleet, visible) = (caller.state.fleet(), caller.visible());
     let name = names::bundles(fleet, visible.as_ref(), std::slice::from_ref(&request.bundle))?;
     let name = name.into_iter().next().unwrap_or_default();
-    let bundle = fleet.bundles().get(&name).ok_or_else(|| Status::not_found(format!("bundle {name} not found")))?;
-    let released = request.approve_wave.map(|wave| released_waves(fleet, bundle, wave));
-    let approved =
-        released.as_ref().map(|waves| waves.iter().fold(RoaringBitmap::new(), |all, wave| all | &wave.clusters));
-    let covered = visible
-        .as_ref()
-        .map(|visible| visible.clusters_of(&name))
-        .into_iter()
-        .chain(approved)
-        .reduce(|own, approved| own & approved);
-    let refused = |reason: String| Status::failed_precondition(format!("{name}: {reason}"));
-    let to = request.rollback_to.as_ref().map(|text| fleet.find_rollback_target(bundle, text));
-    let to = to.transpose().map_err(refused)?;
-    let target =
-        to.map(|to| fleet.rollback_target(bundle, &to).ok_or("that release is no longer in the history".into()));
-    let target = target.transpose().map_err(refused)?;
-    let candidate = candidate(fleet, (&name, bundle), &request.candidate_commit).map_err(refused)?;
-    let subject = subject(request, &name, bundle, target.as_ref(), candidate.as_ref())?;
-    let check = RollbackCheck { fleet, replica: status, name: &name, bundle, covered: covered.as_ref() };
-    let (preview, log) = (preview(&check, subject), CommitLog::of(fleet, bodies, source_of(&name)));
+    let bundle = fleet.bundle(&name).ok_or_else(|| Status::not_found(format!("bundle {name} not found")))?;
+    let mask = |text: String| visible.as_ref().map_or_else(|| text.clone(), |visible| visible.mask(fleet, &text));
+    let covered = visible.as_ref().map(|visible| visible.clusters_of(&name));
+    let subject = subject(fleet, &name, request)?;
+    let preview = preview(&Context::new(fleet, status), &name, subject, covered.as_ref());
+    let preview = preview.map_err(|refusal| Status::failed_precondition(mask(refusal)))?;
+    let log = CommitLog::of(fleet, bodies, source_of(&name));
     let commit_range = Some(log.range(&name, &preview));
-    let Preview { release, commit, is_rollback, mut transitions, unreached, .. } = preview;
-    let is_visible =
-        |other: &str| visible.as_ref().is_none_or(|visible| visible.coverage(fleet, other) == Coverage::Full);
-    if !is_rollback {
-        join_renames(&check, &mut transitions, is_visible);
-    }
-    for (other, more) in target.iter().flat_map(|target| following(&check, target)) {
-        if is_visible(&other) {
+    let Preview { goal, commit, is_rollback, mut transitions, unreached, mut notes, .. } = preview;
+
+    // A rollback of an application can move objects between its bundles.
+    for (other, more) in preview.fellows.into_iter().filter(|_| is_rollback) {
+        if visible.as_ref().is_none_or(|visible| visible.coverage(fleet, &other) == Coverage::Full) {
             transitions.extend(more);
         }
     }
-    let event =
-        if is_rollback && !bundle.goals.rolls_back_with_upgrade_hooks() { Event::Rollback } else { Event::Upgrade };
+    let is_upgrade = !is_rollback || bundle.spec.policy.rollback_hooks == Some(RollbackHooks::Upgrade);
+    let event = if is_upgrade { Event::Upgrade } else { Event::Rollback };
     // Not through the cache, which would ask other replicas for content that a recovery has lost permanently.
     let found = changes::compare_together(&transitions, event, &|digest| bodies.store().get(digest).ok().flatten());
     let names_max = if request.all_clusters { usize::MAX } else { limits::SUMMARY_EXAMPLE_CLUSTERS_MAX };
-    let changing: RoaringBitmap = transitions.iter().map(|transition| transition.cluster).collect();
     let variables = found.variables.into_iter().map(|(change, clusters)| variable(fleet, change, &clusters, names_max));
-
+    let current = fleet.delivery().goal(&name);
+    notes = notes.into_iter().map(mask).collect();
+    if matches!(subject, Subject::CurrentRollout | Subject::Approval { .. }) && Some(goal) == current {
+        notes.extend(coverage_notes(caller, status, &name));
+    }
     Ok(wire::GetRolloutChangesResponse {
-        rollback_target: to.map(|to| to.to_string()).unwrap_or_default(),
-        released_waves: changed_waves(fleet, released.unwrap_or_default(), &changing),
+        rollback_target: if request.rollback_to.is_some() { goal.to_string() } else { String::new() },
+        released_waves: preview.released.into_iter().map(|wave| released_wave(fleet, wave)).collect(),
+        approved_goal: preview.wave.map(|_| goal.0.to_vec().into()).unwrap_or_default(),
+        approved_wave: preview.wave,
         commit_range,
-        title: log.title(&name, commit),
+        title: log.title(&name, &commit),
         is_rollback,
-        has_queued: bundle.goals.queued().is_some(),
-        notes: notes(caller, status, &name, bundle, subject),
+        has_queued: preview.has_queued,
+        notes,
         unreached_clusters: unreached.clusters.into_iter().map(unreached_cluster).collect(),
         unreached_clusters_omitted: count(unreached.more),
-        goal: bundle.rollout.as_ref().map(|rollout| rollout.goal.0.to_vec().into()).unwrap_or_default(),
-        release: if candidate.is_some() { String::new() } else { release.to_string() },
-        commit: commit.to_owned(),
+        goal: current.map(|goal| goal.0.to_vec().into()).unwrap_or_default(),
+        release: preview.release.to_string(),
+        commit,
         change_sets: found.sets.into_iter().map(|set| change_set(fleet, set, names_max)).collect(),
         clusters_omitted: count(found.clusters_omitted as u64),
         variables: variables.collect(),
@@ -196,37 +184,30 @@ fn rollout_changes(
     })
 }
 
-fn changed_waves(fleet: &Fleet, waves: Vec<ReleasedWave>, changing: &RoaringBitmap) -> Vec<wire::ReleasedWave> {
-    let waves = waves.into_iter().map(|wave| {
-        let mut clusters = examples(fleet, &Vec::from_iter(wave.clusters & changing), usize::MAX);
-        clusters.sort();
-        wire::ReleasedWave { label: wave.label, clusters }
-    });
-    waves.filter(|wave| !wave.clusters.is_empty()).collect()
+fn released_wave(fleet: &Fleet, wave: ReleasedWave) -> wire::ReleasedWave {
+    let mut clusters = examples(fleet, &Vec::from_iter(wave.clusters), usize::MAX);
+    clusters.sort();
+    wire::ReleasedWave { label: wave.label, clusters }
 }
 
 fn unreached_cluster(UnrestoredCluster { cluster, obstacle, message }: UnrestoredCluster) -> wire::UnreachedCluster {
     wire::UnreachedCluster { cluster, reason: obstacle.as_str().into(), message }
 }
 
-fn subject<'a>(
-    request: &wire::GetRolloutChangesRequest,
-    name: &str,
-    bundle: &Bundle,
-    target: Option<&'a RollbackTarget>,
-    candidate: Option<&'a (String, Column<PairId>)>,
-) -> Result<Subject<'a>, Status> {
-    match (target, request.queued, candidate) {
+fn subject<'a>(fleet: &Fleet, name: &str, request: &'a wire::GetRolloutChangesRequest) -> Result<Subject<'a>, Status> {
+    let commit = Some(request.candidate_commit.as_str()).filter(|text| !text.is_empty());
+    let wave = match request.approve_wave_name.as_str() {
+        "" => request.approve_wave,
+        named => Some(wave_named(fleet, name, commit, named).map_err(Status::failed_precondition)?),
+    };
+    let is_approval = request.approval || wave.is_some();
+    match (request.rollback_to.as_deref(), request.queued, commit) {
+        (None, false, _) if is_approval => Ok(Subject::Approval { commit, wave }),
+        _ if is_approval => Err(invalid_field("approve_wave", "an approval applies to no rollback or queued release")),
         (None, false, None) => Ok(Subject::CurrentRollout),
-        _ if request.approve_wave.is_some() => {
-            Err(invalid_field("approve_wave", "approve_wave applies only to the current rollout"))
-        }
-        (Some(target), false, None) => Ok(Subject::Rollback(target)),
-        (None, true, None) if bundle.goals.queued().is_some() => Ok(Subject::Queued),
-        (None, true, None) => Err(Status::failed_precondition(format!(
-            "{name}: no release is queued; `drover rollout diff {name}` shows the current one"
-        ))),
-        (None, false, Some((commit, goal))) => Ok(Subject::Candidate { commit, goal }),
+        (Some(to), false, None) => Ok(Subject::Rollback { to: Some(to).filter(|text| !text.is_empty()) }),
+        (None, true, None) => Ok(Subject::Queued),
+        (None, false, Some(commit)) => Ok(Subject::Candidate(commit)),
         _ => Err(invalid_field("rollback_to", "set only one of rollback_to, queued and candidate_commit")),
     }
 }
@@ -234,55 +215,9 @@ fn subject<'a>(
 /// The canaries of `cover` and the kinds that are still untested, within the caller's scope.
 pub(super) fn coverage_notes(caller: &Caller, status: &dyn hub_views::status::StatusSource, name: &str) -> Vec<String> {
     let fleet = caller.state.fleet();
-    let Some(bundle) = fleet.bundles().get(name) else { return Vec::new() };
+    let Some(bundle) = fleet.bundle(name) else { return Vec::new() };
     let scope = caller.visible().map(|visible| visible.clusters_of(name));
     Review { fleet, name, bundle, scope: scope.as_ref() }.notes(&status.planner_inputs().connectivity.offline)
-}
-
-fn notes(
-    caller: &Caller,
-    status: &dyn hub_views::status::StatusSource,
-    name: &str,
-    bundle: &Bundle,
-    subject: Subject<'_>,
-) -> Vec<String> {
-    let fleet = caller.state.fleet();
-    let is_whole = caller.visible().is_none_or(|visible| visible.coverage(fleet, name) == Coverage::Full);
-    let mask = |note: String| match caller.visible() {
-        Some(visible) => visible.mask(fleet, &note),
-        None => note,
-    };
-    match subject {
-        Subject::CurrentRollout => review_notes(fleet, name, bundle)
-            .into_iter()
-            .map(String::from)
-            .chain(hub_views::status::lapse_warning(fleet, name, bundle).filter(|_| is_whole).map(mask))
-            .chain(coverage_notes(caller, status, name))
-            .chain(newer_commit_note(fleet, name, bundle))
-            .collect(),
-        Subject::Rollback(target) => {
-            let linked = linked_rollback_note(fleet, name, &target.id);
-            let withdrawn = withdrawn_target_warning(fleet, bundle, target);
-            withdrawn.into_iter().chain(linked).chain(further_back_warnings(fleet, target)).map(mask).collect()
-        }
-        Subject::Queued | Subject::Candidate { .. } => Vec::new(),
-    }
-}
-
-/// The full id and the goal of a commit that can be promoted; `None` if `text` is empty.
-fn candidate(
-    fleet: &Fleet,
-    (name, bundle): (&str, &Bundle),
-    text: &str,
-) -> Result<Option<(String, Column<PairId>)>, String> {
-    if text.is_empty() {
-        return Ok(None);
-    }
-    let goal = fleet.delivery().candidate_goal(bundle, text).ok_or_else(|| {
-        format!("commit {text:.12} is not waiting for promotion; `drover get stages {name}` lists those that are")
-    })?;
-    let mut heads = fleet.sources().get(source_of(name)).into_iter().flat_map(|source| &source.heads);
-    Ok(Some((heads.find(|head| head.starts_with(text)).map_or(text, String::as_str).to_owned(), goal)))
 }
 
 fn examples(fleet: &Fleet, clusters: &[u32], max: usize) -> Vec<String> {
