@@ -1,7 +1,7 @@
 //! Decides which images each cluster pulls ahead of its update, and when the leader asks about them.
 //!
 //! The spoke gets only the images and their placement, not the release, so the assignment and its deadline are untouched.
-//! The answers are stored in the rollout (`state::Prepulls`), where the planner reads them.
+//! The answers are stored in the bundle, where the rules read them.
 
 mod pulls;
 mod scheduler;

@@ -1,50 +1,93 @@
 //! Rule 10: a restore adopts, and asks. So does an application whose bundles come from others.
 
+use std::collections::BTreeMap;
+
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
-use hub_releases::facts::{AppId, Cluster, Clusters, Union, places};
+use hub_releases::facts::{AppId, Cluster, Clusters, Site, Union, places};
 use hub_releases::rules::restore;
+use proto_model::Digest;
 use proto_model::assign::Entry;
 use proto_model::delta::Recount;
 
 use crate::content::Renderer;
-use crate::facts::{Delivery, Pairs};
-use crate::library::Library;
+use crate::facts::{Delivery, Pairs, Recounted, Status};
+use crate::library::{BodyKind, Library};
 
 impl Delivery {
     /// Turns a backup into the state of a running hub. Every cluster is held until it has [reported](Self::resync), and
     /// each source's next publish makes new releases.
     pub fn restore(&mut self) {
+        let managed = self.rules.sites.get(&Site::Managed).clone();
         for id in self.rules.applications.ids() {
             let app = &mut self.rules.applications[id];
             restore::end_history(app);
-            app.deployments.unconfirmed.set((), app.deployments.stage.all());
+            app.deployments.unconfirmed.set((), app.deployments.stage.all() & &managed);
         }
     }
 
-    /// Takes a spoke's word for all that it runs. `generation` is the next one that it will be sent.
-    /// If it has a bundle that the hub does not know, publish that source again.
-    pub fn resync(&mut self, library: Library<'_>, cluster: Cluster, generation: u64, recounts: &[Recount]) {
-        for id in Vec::from_iter(self.bundles.keys().copied()) {
-            self.bundle_mut(id).forget_entries(cluster);
+    /// Takes a spoke's word for the entries that differ from the hub's. [`Self::finish_resync`] must follow the last call.
+    pub fn resync(&mut self, cluster: Cluster, held: &[Recounted], gone: &[String]) {
+        for name in gone {
+            if let Some(id) = self.names.get(name).copied() {
+                self.bundle_mut(id).forget_entry(name, cluster);
+            }
         }
-        for Recount { bundle: name, entry, objects, orphans } in recounts {
+        for Recounted { bundle: name, run, permit, objects } in held {
             let id = self.names.get(name).copied().unwrap_or_else(|| self.add_bundle(name));
             let entries = self.bundle_mut(id).entries.entry(name.clone()).or_default();
-            let (pair, permit) = match entry {
-                Entry::Run(run) => {
-                    (Some(Pair { variant: run.variant, variables: library.add(run.variables.encode()) }), &run.permit)
-                }
-                Entry::Remove(permit) => (None, permit),
-            };
-            entries.assign(cluster, pair);
-            entries.issue(cluster, permit.clone(), generation);
-            if pair.is_some_and(|pair| library.identities(pair).is_none()) {
-                let listed = Identities { objects: objects.clone(), orphans: *orphans, ..Identities::default() };
-                entries.listed.insert(cluster, library.add(listed.encode()));
+            entries.assign(cluster, *run);
+            entries.issue(cluster, permit.clone(), 0);
+            entries.listed.extend(objects.map(|objects| (cluster, objects)));
+        }
+    }
+
+    /// The next plan adopts the cluster's entries. If it has a bundle that the hub did not know, publish that source again.
+    pub fn finish_resync(&mut self, cluster: Cluster) {
+        for (id, before) in self.bundles.clone() {
+            for (name, entries) in before.entries.iter().filter(|(_, entries)| entries.is_sent_to(cluster)) {
+                let own = &mut self.bundle_mut(id).entries[name];
+                // The spoke has had this entry all along, so its reports count whatever their generation.
+                own.issue(cluster, entries.permit(cluster), 0);
+                own.status.put(&Status::Fresh, cluster, entries.released.get(cluster).is_some());
+            }
+            if before.approved.key_of(cluster).is_some() {
+                self.bundle_mut(id).approved.clear(&[cluster].into());
             }
         }
         self.resynced.put(&(), cluster, true);
+    }
+
+    /// Compares what a spoke runs with the hub's record. Returns the arguments of [`Self::resync`].
+    /// `store` gets the variable tables and object lists that they name.
+    pub fn compare_recounts(
+        &self,
+        cluster: Cluster,
+        recounts: Vec<Recount>,
+        has_variant: impl Fn(&Digest) -> bool,
+        mut store: impl FnMut(BodyKind, Vec<u8>) -> Digest,
+    ) -> (Vec<Recounted>, Vec<String>) {
+        let all = self.bundles.values().flat_map(|bundle| &bundle.entries);
+        let mut recorded = BTreeMap::from_iter(all.filter(|(_, entries)| entries.generations.contains_key(&cluster)));
+        let mut held = Vec::new();
+        for Recount { bundle, entry, objects, orphans } in recounts {
+            let known = recorded.remove(&bundle).filter(|entries| entries.is_sent_to(cluster));
+            let (run, permit) = match entry {
+                Entry::Run(run) => {
+                    let variables = store(BodyKind::Variables, run.variables.encode());
+                    (Some(Pair { variant: run.variant, variables }), run.permit)
+                }
+                Entry::Remove(permit) => (None, permit),
+            };
+            let is_lost = run.is_some_and(|pair| !has_variant(&pair.variant));
+            if is_lost || known.is_none_or(|entries| entries.pair(cluster) != run || entries.permit(cluster) != permit)
+            {
+                let listed = Identities { objects, orphans, ..Identities::default() };
+                let objects = is_lost.then(|| store(BodyKind::Identities, listed.encode()));
+                held.push(Recounted { bundle, run, permit, objects });
+            }
+        }
+        (held, recorded.into_keys().cloned().collect())
     }
 
     pub(crate) fn adopt_resynced(&mut self, library: Library<'_>) {
@@ -66,7 +109,7 @@ impl Delivery {
         let mut goals = Vec::new();
         for (member, bundle) in self.members(id) {
             let mut goal = Pairs::default();
-            for cluster in bundle.assigned() & clusters {
+            for cluster in (bundle.assigned() & clusters) - bundle.with_status(Status::Compared) {
                 // A cluster that has changed stages can still run the bundles of its former one.
                 let in_stage = places::find(stages.get(&bundle.spec.stage()), cluster);
                 let place = in_stage.or_else(|| places::find(&own, cluster));

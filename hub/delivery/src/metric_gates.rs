@@ -1,9 +1,11 @@
 //! Lists the waves whose metrics the leader must measure, and records the results.
 
 use hub_desired::source::catalog::spec::{MetricGate, PrometheusSpec};
-use hub_releases::facts::{AppId, Clusters, Metrics, Number, Union, Version, places};
+use hub_releases::facts::{AppId, Clusters, Count, Metrics, Number, Secs, Shared, Union, Version, places};
 use hub_releases::reports;
+use serde::{Deserialize, Serialize};
 
+use crate::facts::journal::Gate;
 use crate::facts::{Delivery, wave_of};
 
 /// The updated clusters of one wave or group, and their queries.
@@ -13,11 +15,35 @@ pub struct GatedWave {
     pub bundle: String,
     pub commit: String,
     pub group: String,
+    /// A cluster from which the release only removes bundles has nothing to measure.
     pub clusters: Clusters,
     /// The wave's own or, for a change that no earlier wave has tried, theirs.
     pub gates: Vec<(PrometheusSpec, MetricGate)>,
-    app: AppId,
-    versions: Vec<(Version, Clusters)>,
+    /// When the last of the running soaks ends, if the metrics stay good.
+    pub soak_ends_at: Option<Secs>,
+    /// Whether a cluster has no result.
+    pub has_unmeasured: bool,
+    pub id: MeasuredWave,
+}
+
+/// What a measurement is about.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MeasuredWave {
+    pub app: AppId,
+    pub release: Number,
+    /// Its position among the release's waves.
+    pub wave: usize,
+    versions: Vec<(Version, Shared)>,
+}
+
+/// The result of one measurement of all gates of a wave.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GateVerdict {
+    Passed,
+    /// A gate is out of bounds, but within its `failureLimit`. The soak stands still.
+    Tolerated,
+    NoData(String),
+    Failed(String),
 }
 
 impl Delivery {
@@ -30,41 +56,101 @@ impl Delivery {
         let apps = self.rules.applications.iter().filter(|app| has_gates(app.id));
         let waves =
             apps.flat_map(|app| hub_releases::gated_waves(&self.rules, app).into_iter().map(|wave| (app.id, wave)));
-        waves.filter_map(|(app, (number, index, own))| self.gated_wave(app, number, index, own)).collect()
+        waves.filter_map(|(app, (number, index, own))| self.gated_wave(app, number, index, &own)).collect()
     }
 
-    fn gated_wave(&self, app: AppId, number: Number, index: usize, own: Clusters) -> Option<GatedWave> {
+    fn gated_wave(&self, app: AppId, number: Number, index: usize, own: &Clusters) -> Option<GatedWave> {
         let (policy, notes) = (&self.app(app).releases[number].declaration, &self.records[&app].releases[&number]);
         let has_own = policy.waves[index].has_metric_gate;
         let waves = std::iter::successors(Some(index), |index| policy.previous(*index).filter(|_| !has_own));
         let mut gates = Vec::new();
-        for index in waves {
-            let policy = &notes.of_stage(policy.waves[index].stage)?.policy;
-            for gate in &wave_of(policy, notes.waves[index].wave).metrics {
-                let query = (policy.prometheus.clone()?, gate.clone());
+        for index in waves.clone().filter(|index| policy.waves[*index].has_metric_gate) {
+            for gate in self.gates(app, number, index)? {
                 // The groups of a wave have the same gates.
-                if !gates.contains(&query) {
-                    gates.push(query);
+                if !gates.contains(&gate) {
+                    gates.push(gate);
                 }
             }
         }
+        let deployments = &self.app(app).deployments;
+        let soak_secs = waves.map(|index| policy.soak_secs(index)).max().unwrap_or(0);
+        let ends = deployments.measured.split(own).filter_map(|(count, _)| match count {
+            Count::Running(since) => Some(since + soak_secs),
+            Count::Stopped(_) => None,
+        });
+        let stage = policy.waves[index].stage;
+        let running = self.members(app).filter(|(_, bundle)| bundle.spec.stage() == stage);
+        let versions = deployments.runs.split(own).map(|(version, own)| (*version, own.into())).collect();
         Some(GatedWave {
-            bundle: notes.of_stage(policy.waves[index].stage)?.name.clone(),
+            bundle: notes.of_stage(stage)?.name.clone(),
             commit: notes.commit.clone(),
             group: notes.waves[index].group.clone(),
-            clusters: places::clusters_of(&own),
+            clusters: places::clusters_of(own) & running.map(|(_, bundle)| bundle.assigned()).union(),
             gates,
-            app,
-            versions: self.app(app).deployments.runs.split(&own).map(|(version, own)| (*version, own)).collect(),
+            soak_ends_at: ends.max(),
+            has_unmeasured: !own.is_subset(&deployments.metrics.all()),
+            id: MeasuredWave { app, release: number, wave: index, versions },
         })
     }
 
-    /// `None` means that a query has no data. The result does not count for a cluster that has moved on since.
-    pub fn report_metrics(&mut self, wave: &GatedWave, metrics: Option<Metrics>) {
-        if self.rules.applications.find(wave.app).is_some() {
-            let app = &mut self.rules.applications[wave.app];
-            let measured = wave.versions.iter().map(|(version, own)| own & app.deployments.runs.get(version)).union();
-            reports::metrics(app, &measured, metrics);
+    /// Git's head can correct the gates of a release, because a mistyped query would otherwise hold it for good.
+    fn gates(&self, id: AppId, number: Number, index: usize) -> Option<Vec<(PrometheusSpec, MetricGate)>> {
+        let (app, record) = (self.app(id), &self.records[&id]);
+        let (declared, notes) = (&app.releases[number].declaration.waves[index], &record.releases[&number]);
+        let then = &notes.of_stage(declared.stage)?.policy;
+        let mut specs = self.members(id).map(|(_, bundle)| &bundle.spec);
+        let today = specs.find(|spec| spec.is_declared && spec.stage() == declared.stage).map(|spec| &spec.policy);
+        let server = today.and_then(|policy| policy.prometheus.as_ref()).or(then.prometheus.as_ref())?;
+        let wave = match today.zip(app.header.declaration.position_of(declared)) {
+            Some((policy, position)) => wave_of(policy, record.waves[position].wave),
+            None => wave_of(then, notes.waves[index].wave),
+        };
+        Some(wave.metrics.iter().map(|gate| (server.clone(), gate.clone())).collect())
+    }
+
+    /// A retry measures these places again, for a whole soak. Otherwise the last breach would fail it at once.
+    pub(crate) fn forget_metrics(&mut self, app: AppId, places: &Clusters) {
+        let own = &mut self.rules.applications[app].deployments;
+        own.metrics.clear(places);
+        own.measured.clear(places);
+    }
+
+    /// The result does not count for a cluster that has moved on since. Only a good one ends a breach.
+    pub fn report_metrics(&mut self, measured: &MeasuredWave, verdict: &GateVerdict) {
+        let release = self.rules.applications.find(measured.app).and_then(|app| app.releases.find(measured.release));
+        let Some(stage) = release.and_then(|own| own.declaration.waves.get(measured.wave)).map(|wave| wave.stage)
+        else {
+            return;
+        };
+        let app = &mut self.rules.applications[measured.app];
+        let own = measured.versions.iter().map(|(version, own)| &*own.0 & app.deployments.runs.get(version)).union();
+        let breached = &own & app.deployments.metrics.get(&Metrics::Bad);
+        match verdict {
+            GateVerdict::Passed => reports::metrics(app, &own, Some(Metrics::Good)),
+            GateVerdict::Failed(_) => reports::metrics(app, &own, Some(Metrics::Bad)),
+            GateVerdict::Tolerated | GateVerdict::NoData(_) => reports::metrics(app, &(&own - &breached), None),
+        }
+        let wave = measured.wave;
+        let Some(rollout) = self.records[&measured.app].rollout(stage, measured.release) else { return };
+        // The reason of a failure stays, and a breach outweighs missing data.
+        let known = rollout.gate.as_ref();
+        let is_final = known.is_some_and(|gate| gate.is_breached) && !rollout.is_under_way();
+        let is_other = known.is_some_and(|gate| gate.wave != wave);
+        let gate = match verdict {
+            _ if is_final || own.is_empty() => return,
+            GateVerdict::Failed(_) if known.is_some_and(|gate| gate.is_breached) && breached == own => return,
+            GateVerdict::Failed(reason) => Some(Gate { wave, is_breached: true, reason: reason.clone() }),
+            GateVerdict::Passed if !is_other => None,
+            GateVerdict::Tolerated if !is_other && breached.is_empty() => None,
+            GateVerdict::NoData(reason) if known.is_none_or(|gate| !gate.is_breached && gate.wave <= wave) => {
+                Some(Gate { wave, is_breached: false, reason: reason.clone() })
+            }
+            _ => return,
+        };
+        if gate != rollout.gate
+            && let Some(rollout) = self.records[&measured.app].rollout_mut(stage, measured.release)
+        {
+            rollout.gate = gate;
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::spec::RollbackHooks;
-use hub_releases::facts::{Cause, Cluster, Clusters, Flag, Site, places};
+use hub_releases::facts::{Cause, Cluster, Clusters, Flag, Site, Union, places};
 use hub_releases::{Moment, Waiting};
 use imbl::ordmap::DiffItem;
 use proto_model::assign::{Entry, RULES};
@@ -12,7 +12,7 @@ use proto_model::verdict::{Rollback, RolloutNotice, release_id};
 use proto_model::{Assignment, Digest};
 
 use crate::circumstances::Circumstances;
-use crate::facts::{BundleId, Delivery, Entries, Status, unrendered};
+use crate::facts::{Bundle, BundleId, Delivery, Entries, NO_VARIABLES, Status, is_content};
 use crate::library::Library;
 use crate::moves::Scene;
 use crate::plan::Answers;
@@ -22,7 +22,7 @@ impl Delivery {
     #[must_use]
     pub fn entries(&self, library: Library<'_>, cluster: Cluster) -> Option<BTreeMap<String, Entry>> {
         let all = self.bundles.values().flat_map(|bundle| &bundle.entries);
-        let own = all.filter(|(_, entries)| entries.generations.contains_key(&cluster)).map(|(name, entries)| {
+        let own = all.filter(|(_, entries)| entries.is_sent_to(cluster)).map(|(name, entries)| {
             let permit = entries.permit(cluster);
             let entry = match entries.pair(cluster) {
                 Some(pair) => Entry::Run(Assignment {
@@ -38,6 +38,25 @@ impl Delivery {
         own.collect()
     }
 
+    /// Whether the cluster's spoke is told to run or remove any bundle.
+    #[must_use]
+    pub fn has_entries(&self, cluster: Cluster) -> bool {
+        self.bundles.values().flat_map(|bundle| bundle.entries.values()).any(|entries| entries.is_sent_to(cluster))
+    }
+
+    /// Whether Git has given the cluster the variant that it is told to run. Otherwise only its spoke says so, and the
+    /// variant must not be sent, because it may be another cluster's.
+    #[must_use]
+    pub fn is_own_content(&self, bundle: &Bundle, entries: &Entries, cluster: Cluster) -> bool {
+        let Some(released) = entries.released.get(cluster) else { return true };
+        let is_same = |pair: Option<Pair>| pair.is_some_and(|pair| pair.variant == released.variant);
+        is_same(bundle.wanted.get(cluster))
+            || bundle.spec.home.map(|home| self.app(home.app)).is_some_and(|app| {
+                let mut own = app.deployments.stage.iter().filter_map(|(_, all)| places::find(all, cluster));
+                own.any(|place| app.releases.iter().rev().any(|release| is_same(bundle.goal(release.content, place))))
+            })
+    }
+
     /// The clusters whose entries differ from those in `before`. Each needs its next generation.
     #[must_use]
     pub fn changed_clusters(&self, before: &Self) -> Clusters {
@@ -51,13 +70,57 @@ impl Delivery {
             for name in old.into_iter().chain(new).flat_map(|bundle| bundle.entries.keys()) {
                 let [old, new] =
                     [old, new].map(|bundle| bundle.and_then(|bundle| bundle.entries.get(name)).unwrap_or(&none));
-                let items = old.generations.diff(&new.generations);
-                changed.extend(items.map(
-                    |(DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. })| key,
-                ));
+                for item in old.generations.diff(&new.generations) {
+                    let (DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. }) =
+                        item;
+                    changed.extend((old.is_sent_to(*key) || new.is_sent_to(*key)).then_some(*key));
+                }
             }
         }
         changed
+    }
+
+    /// The clusters whose notices may differ from those in `before`, although their entries do not.
+    #[must_use]
+    pub fn changed_notices(&self, before: &Self) -> Clusters {
+        let apps = self.rules.applications.iter();
+        let changed = apps.filter_map(|app| Some((before.rules.applications.find(app.id)?, app))).map(|(old, new)| {
+            let stages = new.deployments.stage.iter();
+            let finished = stages.filter(|(stage, _)| old.last_finished(**stage) != new.last_finished(**stage));
+            let [then, now] = [old, new].map(|app| app.deployments.flags.get(&Flag::Passed));
+            let passed = if std::ptr::eq(then, now) { Clusters::new() } else { then ^ now };
+            // Until its release has finished the stage, a cluster that has passed is still watched.
+            let late = new.deployments.stage.split(&passed).map(|(stage, own)| {
+                own & new.deployments.runs.select(|version| version.release <= new.last_finished(*stage))
+            });
+            finished.map(|(_, own)| own).union() | late.union()
+        });
+        places::clusters_of(&changed.union())
+    }
+
+    /// The clusters that have been given an earlier version since `before`.
+    #[must_use]
+    pub fn rolled_back(&self, before: &Self) -> Clusters {
+        let returned = self.rules.applications.iter().map(|app| {
+            let now = app.deployments.flags.get(&Flag::Returned);
+            match before.rules.applications.find(app.id).filter(|_| !now.is_empty()) {
+                Some(old) => old.deployments.runs.difference(&app.deployments.runs).all() & now,
+                None => Clusters::new(),
+            }
+        });
+        places::clusters_of(&returned.union())
+    }
+
+    /// Whether a wave counts on what the cluster reports, because it has a trial that has not passed.
+    #[must_use]
+    pub fn is_on_trial(&self, cluster: Cluster) -> bool {
+        self.rules.applications.iter().map(|app| &app.deployments).any(|own| {
+            own.stage.iter().filter_map(|(_, all)| places::find(all, cluster)).any(|place| {
+                own.runs.key_of(place).is_some_and(|version| version.release.is_some())
+                    && !own.flags.get(&Flag::Passed).contains(place)
+                    && own.trouble.key_of(place) != own.runs.key_of(place).and_then(|version| version.release.as_ref())
+            })
+        })
     }
 
     /// Tells the cluster's spoke which entries belong to a running rollout or rollback. Send them before the entries.
@@ -122,8 +185,40 @@ impl Delivery {
             all.extend(
                 bundle.entries.values().flat_map(|entries| entries.fitted.values().chain(entries.listed.values())),
             );
+            let shelved = bundle.entries.values().flat_map(|entries| entries.shelved.values());
+            all.extend(shelved.flat_map(|pair| [pair.variant, pair.variables]));
         }
-        all.remove(&unrendered().variant);
+        all.retain(|digest| is_content(digest) && *digest != *NO_VARIABLES);
+        all
+    }
+
+    /// Those of [`Self::referenced`] that are variants.
+    #[must_use]
+    pub fn variants(&self) -> BTreeSet<Digest> {
+        let mut all = BTreeSet::new();
+        for bundle in self.bundles.values() {
+            let released = bundle.entries.values().map(|entries| &entries.released);
+            for pairs in bundle.goals.values().chain([&bundle.wanted]).chain(released) {
+                all.extend(pairs.variants(&pairs.clusters()).map(|(variant, _)| variant));
+            }
+            for entries in bundle.entries.values() {
+                all.extend(entries.fitted.values().chain(entries.shelved.values().map(|pair| &pair.variant)));
+            }
+        }
+        all.retain(is_content);
+        all
+    }
+
+    /// The bodies without which the hub cannot tell what a cluster has, or send it its entries.
+    #[must_use]
+    pub fn assigned_bodies(&self) -> BTreeSet<Digest> {
+        let mut all = BTreeSet::new();
+        for entries in self.bundles.values().flat_map(|bundle| bundle.entries.values()) {
+            for cluster in entries.released.clusters() {
+                let Some(pair) = entries.pair(cluster) else { continue };
+                all.extend([pair.variables, *entries.listed.get(&cluster).unwrap_or(&pair.variant)]);
+            }
+        }
         all
     }
 }

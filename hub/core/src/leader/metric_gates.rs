@@ -8,82 +8,58 @@ mod response;
 
 use std::collections::BTreeMap;
 
-use hub_desired::goal::Bits;
+use hub_delivery::{Delivery, GateVerdict, GatedWave, MeasuredWave};
 use hub_desired::source::catalog::spec::{MetricGate, PrometheusSpec};
-use hub_desired::waves::WaveGroup;
 use proto_model::report::truncate_message;
 pub use response::{Measurement, Series, parse_response};
 
-use crate::planner::WaveProgress;
-use crate::state::rollout::Rollout;
+use crate::state::Fleet;
+use crate::state::command::GateResult;
 use crate::state::stored_text::{GATE_ERROR, GATE_SERIES};
-use crate::state::{Bundle, Fleet, GateBreach, GateResult, GateVerdict};
+
+/// A soak's last measurement starts this long before its end, whatever the interval.
+const LAST_CHECK_MILLIS: u64 = 3_000;
+/// The pause before a check that is early because further clusters have been updated.
+const EARLY_CHECK_MILLIS: u64 = 2_000;
 
 /// One measurement of all gates of a wave.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     pub bundle: String,
-    pub server: PrometheusSpec,
     /// With the placeholders of their queries filled in.
-    pub gates: Vec<MetricGate>,
-    rollout: u64,
-    group: WaveGroup,
-    /// Fleet time.
-    at_millis: u64,
+    pub gates: Vec<(PrometheusSpec, MetricGate)>,
+    wave: MeasuredWave,
 }
+
+/// An application, a release and the position of a wave.
+type Key = (usize, usize, usize);
 
 #[derive(Debug, Default)]
 pub struct GateScheduler {
-    /// By bundle and group.
-    waves: BTreeMap<(String, WaveGroup), WaveChecks>,
+    waves: BTreeMap<Key, WaveChecks>,
 }
 
 #[derive(Debug, Default)]
 struct WaveChecks {
-    rollout: u64,
-    last_at_millis: Option<u64>,
+    /// The fleet time of the last check, and what it was about.
+    last: Option<(u64, MeasuredWave)>,
     is_in_flight: bool,
     /// By gate name, how many measurements in a row were out of bounds.
     breaches: BTreeMap<String, u32>,
 }
 
 impl GateScheduler {
-    /// The checks to start at fleet time `now_millis`. A group gets no other until its check is finished.
+    /// The checks to start at fleet time `now_millis`. A wave gets no other until its check is finished.
     pub fn due(&mut self, fleet: &Fleet, now_millis: u64) -> Vec<Check> {
-        self.waves.retain(|(name, group), checks| {
-            let rollout = fleet.bundles().get(name).and_then(|bundle| bundle.rollout.as_deref());
-            let is_measured = |rollout: &Rollout| {
-                is_gating(rollout, group) || rollout.watched_gates().any(|passed| passed.group == *group)
-            };
-            checks.is_in_flight || rollout.filter(|rollout| rollout.number == checks.rollout).is_some_and(is_measured)
-        });
+        let waves = if fleet.recovery().is_none() { fleet.delivery().gated_waves() } else { Vec::new() };
+        self.waves.retain(|own, checks| checks.is_in_flight || waves.iter().any(|wave| key(&wave.id) == *own));
         let mut due = Vec::new();
-        for (name, bundle) in fleet.bundles() {
-            let Some(rollout) = bundle.rollout.as_deref() else { continue };
-            let Some(server) = &rollout.policy.prometheus else { continue };
-            let is_soaking = rollout.awaits_gates() && WaveProgress::of(bundle, rollout).is_soaking();
-            let current = rollout.current.as_ref().zip(is_soaking.then_some(&rollout.members));
-            for (group, members) in
-                rollout.watched_gates().map(|passed| (&passed.group, &passed.members)).chain(current)
-            {
-                let first = || WaveChecks { rollout: rollout.number, ..WaveChecks::default() };
-                let checks = self.waves.entry((name.clone(), group.clone())).or_insert_with(first);
-                let is_due = |last: u64| {
-                    let has_soak_ended = last < rollout.soak_end() && rollout.soak_end() <= now_millis;
-                    has_soak_ended && is_gating(rollout, group) || last + server.interval.secs * 1_000 <= now_millis
-                };
-                if checks.is_in_flight || !checks.last_at_millis.is_none_or(is_due) {
-                    continue;
-                }
-                (checks.is_in_flight, checks.last_at_millis) = (true, Some(now_millis));
-                due.push(Check {
-                    bundle: name.clone(),
-                    server: server.clone(),
-                    gates: filled_gates(fleet, name, bundle, rollout, group, members),
-                    rollout: rollout.number,
-                    group: group.clone(),
-                    at_millis: now_millis,
-                });
+        for wave in waves {
+            let checks = self.waves.entry(key(&wave.id)).or_default();
+            if checks.is_due(&wave, now_millis) {
+                checks.is_in_flight = true;
+                checks.last = Some((now_millis, wave.id.clone()));
+                due.push(Check { gates: filled_gates(fleet, &wave), bundle: wave.bundle, wave: wave.id });
             }
         }
         due
@@ -91,104 +67,65 @@ impl GateScheduler {
 
     /// Takes one measurement for each of the check's gates. Returns the verdict if the log does not have it yet.
     pub fn finish(&mut self, fleet: &Fleet, check: Check, measurements: &[Measurement]) -> Option<GateResult> {
-        let checks = self.waves.get_mut(&(check.bundle.clone(), check.group.clone()))?;
+        let checks = self.waves.get_mut(&key(&check.wave))?;
         checks.is_in_flight = false;
-        let rollout =
-            fleet.bundles().get(&check.bundle)?.rollout.as_deref().filter(|rollout| rollout.number == check.rollout)?;
-        let passed = rollout.watched_gates().find(|passed| passed.group == check.group);
-        let known_breach = passed.and_then(|passed| passed.breach.as_ref());
-        let verdict = match passed {
-            Some(_) => GateVerdict::Later(judge_later(&check, measurements, &mut checks.breaches, known_breach)),
-            None if is_gating(rollout, &check.group) => {
-                judge(&check.gates, check.at_millis, measurements, &mut checks.breaches)?
-            }
-            None => return None,
-        };
-        let is_new = match &verdict {
-            GateVerdict::Later(breach) => breach.as_ref() != known_breach,
-            GateVerdict::Failed { .. } => true,
-            GateVerdict::NoData { reason, .. } => rollout.gate_without_data() != Some(reason),
-            GateVerdict::Passed { at_millis } => {
-                rollout.gate_without_data().is_some() || rollout.awaits_gates() && *at_millis >= rollout.soak_end()
-            }
-        };
-        is_new.then_some(GateResult { bundle: check.bundle, rollout: check.rollout, group: check.group, verdict })
+        let verdict = judge(check.gates.iter().map(|(_, gate)| gate), measurements, &mut checks.breaches);
+        let mut next = Delivery::clone(fleet.delivery());
+        next.report_metrics(&check.wave, &verdict);
+        let is_new = !next.rows_since(fleet.delivery()).is_empty();
+        is_new.then_some(GateResult { bundle: check.bundle, wave: check.wave, verdict })
     }
 }
 
-fn is_gating(rollout: &Rollout, group: &WaveGroup) -> bool {
-    rollout.current.as_ref() == Some(group) && !rollout.active_gates().is_empty()
+impl WaveChecks {
+    fn is_due(&self, wave: &GatedWave, now_millis: u64) -> bool {
+        let Some((last_millis, measured)) = &self.last else { return true };
+        let interval_secs = wave.gates.iter().map(|(server, _)| server.interval.secs).min().unwrap_or(1);
+        let last_check = wave.soak_ends_at.map(|secs| (secs * 1_000).saturating_sub(LAST_CHECK_MILLIS));
+        let has_new_clusters = wave.has_unmeasured && *measured != wave.id;
+        !self.is_in_flight
+            && (last_millis + interval_secs * 1_000 <= now_millis
+                || has_new_clusters && last_millis + EARLY_CHECK_MILLIS <= now_millis
+                || last_check.is_some_and(|at| *last_millis < at && at <= now_millis))
+    }
+}
+
+fn key(wave: &MeasuredWave) -> Key {
+    (wave.app, wave.release, wave.wave)
 }
 
 /// Empty if there is no cluster to measure, as when the wave only removes the bundle.
-fn filled_gates(
-    fleet: &Fleet,
-    name: &str,
-    bundle: &Bundle,
-    rollout: &Rollout,
-    group: &WaveGroup,
-    members: &Bits,
-) -> Vec<MetricGate> {
-    let mut clusters = bundle.gated_clusters(rollout, members);
-    // A cluster with a head start runs another commit.
-    clusters -= &rollout.turns.ahead.0;
-    // A cluster that cannot try the release must not fail it. But a gate without any cluster would pass.
-    let without_evidence = bundle.without_evidence();
-    if !clusters.is_subset(&without_evidence) {
-        clusters -= without_evidence;
-    }
+fn filled_gates(fleet: &Fleet, wave: &GatedWave) -> Vec<(PrometheusSpec, MetricGate)> {
     // Cluster names are DNS labels, so they need no escaping.
-    let names: Vec<&str> = clusters.iter().filter_map(|number| Some(fleet.names().get(&number)?.as_str())).collect();
+    let names: Vec<&str> =
+        wave.clusters.iter().filter_map(|number| Some(fleet.names().get(&number)?.as_str())).collect();
     if names.is_empty() {
         return Vec::new();
     }
-    let (source, bundle) = name.split_once('/').unwrap_or_default();
+    let (source, bundle) = wave.bundle.split_once('/').unwrap_or_default();
     let values = [
         ("${clusters}", &*format!("(?:{})", names.join("|"))),
         ("${bundle}", bundle),
         ("${source}", source),
-        ("${commit}", &rollout.commit),
-        ("${group}", &group.group),
+        ("${commit}", &wave.commit),
+        ("${group}", &wave.group),
     ];
-    let fill = |gate: &MetricGate| {
+    let fill = |(server, gate): &(PrometheusSpec, MetricGate)| {
         let query = values.iter().fold(gate.query.clone(), |query, (name, value)| query.replace(name, value));
-        MetricGate { query, ..gate.clone() }
+        (server.clone(), MetricGate { query, ..gate.clone() })
     };
-    rollout.policy.waves.get(group.wave as usize).into_iter().flat_map(|wave| &wave.metrics).map(fill).collect()
+    wave.gates.iter().map(fill).collect()
 }
 
-/// For a group that has passed. A known breach lasts until its own gate is measured within bounds, or is removed.
-fn judge_later(
-    check: &Check,
+/// A failure outweighs missing data.
+fn judge<'a>(
+    gates: impl Iterator<Item = &'a MetricGate>,
     measurements: &[Measurement],
     breaches: &mut BTreeMap<String, u32>,
-    known: Option<&GateBreach>,
-) -> Option<GateBreach> {
-    let mut found = None;
-    for (index, gate) in check.gates.iter().enumerate() {
-        let own = measurements.get(index..).unwrap_or_default();
-        match judge(std::slice::from_ref(gate), check.at_millis, own, breaches) {
-            Some(GateVerdict::Passed { .. }) => {}
-            _ if known.is_some_and(|known| known.gate == gate.name) => found = known.cloned(),
-            Some(GateVerdict::Failed { reason }) if found.is_none() => {
-                found = Some(GateBreach { gate: gate.name.clone(), reason })
-            }
-            _ => {}
-        }
-    }
-    found
-}
-
-/// A failure outweighs missing data. `None` if a gate is out of bounds, but still within its `failureLimit`.
-fn judge(
-    gates: &[MetricGate],
-    at_millis: u64,
-    measurements: &[Measurement],
-    breaches: &mut BTreeMap<String, u32>,
-) -> Option<GateVerdict> {
+) -> GateVerdict {
     let (mut without_data, mut is_tolerating) = (None, false);
     let missing = Err("it was not measured".to_owned());
-    for (at, gate) in gates.iter().enumerate() {
+    for (at, gate) in gates.enumerate() {
         let series = match measurements.get(at).unwrap_or(&missing) {
             Ok(series) => series,
             Err(reason) => {
@@ -203,13 +140,14 @@ fn judge(
         let count = breaches.entry(gate.name.clone()).or_default();
         *count += 1;
         if *count > gate.failure_limit {
-            return Some(GateVerdict::Failed { reason: truncate_message(&breach) });
+            return GateVerdict::Failed(truncate_message(&breach));
         }
         is_tolerating = true;
     }
     match without_data {
-        Some(reason) => Some(GateVerdict::NoData { since_millis: at_millis, reason: truncate_message(&reason) }),
-        None => (!is_tolerating).then_some(GateVerdict::Passed { at_millis }),
+        Some(reason) => GateVerdict::NoData(truncate_message(&reason)),
+        None if is_tolerating => GateVerdict::Tolerated,
+        None => GateVerdict::Passed,
     }
 }
 

@@ -33,8 +33,10 @@ pub enum FieldsRefused {
 impl FieldRequests {
     /// Follows the definitions of the bundles that are assigned to the cluster. Returns whether a request changed.
     pub fn update(&mut self, fleet: &Fleet, cluster: u32, apply_rules: u32) -> bool {
-        let is_assigned =
-            |name: &str| fleet.bundles().get(name).is_some_and(|bundle| bundle.assigned().contains_key(&cluster));
+        let is_assigned = |name: &str| {
+            let entries = fleet.bundle(name).and_then(|bundle| bundle.entries.get(name));
+            entries.is_some_and(|entries| entries.released.get(cluster).is_some())
+        };
         let mut changed: Vec<(String, FieldDefinitions)> = Vec::new();
         for (name, fields) in fleet.live_fields().iter().filter(|_| apply_rules >= SPOKE_RULES) {
             if is_assigned(name) && self.bundles.get(name).is_none_or(|known| known.fields != *fields) {

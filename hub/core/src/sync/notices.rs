@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hub_desired::goal::Pair;
-use proto_model::verdict::{Rollback, RolloutNotice, release_id};
+use proto_model::verdict::RolloutNotice;
 
-use crate::state::{Bundle, Fleet, watches_all};
+use crate::state::Fleet;
 
 /// The notices of one stream. Empty outside rollouts.
 #[derive(Debug, Default)]
@@ -16,9 +15,7 @@ pub(super) struct Notices {
 
 impl Notices {
     pub(super) fn update(&mut self, fleet: &Fleet, cluster: u32) {
-        let bundles = fleet.bundles().iter();
-        let current: Vec<RolloutNotice> =
-            bundles.filter_map(|(name, bundle)| notice(fleet, name, bundle, cluster)).collect();
+        let current = fleet.delivery().notices(cluster);
         let ended =
             self.current.iter().filter(|old| old.is_soaking && current.iter().all(|new| new.bundle != old.bundle));
         let ended = ended.map(|old| RolloutNotice { is_soaking: false, ..old.clone() });
@@ -35,26 +32,4 @@ impl Notices {
         }
         Some(notice)
     }
-}
-
-fn notice(fleet: &Fleet, name: &str, bundle: &Bundle, cluster: u32) -> Option<RolloutNotice> {
-    let rollout = bundle.rollout.as_ref().filter(|rollout| rollout.moved.contains(cluster))?;
-    if !bundle.is_soaking() && bundle.assignments.applied().current().contains(cluster) {
-        return None;
-    }
-    let id = |pair: Pair| release_id(pair.variant, pair.variables);
-    let runs_upgrade_hooks = bundle.goals.rolls_back_with_upgrade_hooks();
-    Some(RolloutNotice {
-        bundle: name.to_owned(),
-        release: id(fleet.assigned(bundle, cluster)?),
-        compared_with: fleet.pair_of(rollout.previous_pairs.get(&cluster).copied().flatten()).map(id),
-        is_soaking: bundle.is_soaking(),
-        watches_all: watches_all(bundle),
-        rollback: rollout.is_rollback.then_some(Rollback {
-            runs_upgrade_hooks,
-            is_automatic: bundle.goals.pinned().is_none(),
-            keeps_stuck_pods: bundle.declaration.keeps_stuck_pods(),
-        }),
-        commit: fleet.delivery().assigned_commit(bundle, cluster).unwrap_or_default().to_owned(),
-    })
 }

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use hub_delivery::facts::Status;
+
 use crate::limits;
 use crate::state::Fleet;
-use crate::state::rollout::{Rollout, State};
 
 // Per replica, because a random load balancer sends one in that many spokes to the right one.
 const FIRST_CREDITS: u64 = 10;
@@ -112,25 +113,16 @@ impl Balancer {
 #[must_use]
 pub fn may_redirect(fleet: &Fleet, cluster: &str) -> bool {
     let Some(number) = fleet.clusters().get(cluster).map(|known| known.number) else { return false };
-    let is_in_wave = |rollout: &Rollout| {
-        rollout.state == State::Running && rollout.members.contains(number) && rollout.moved.contains(number)
-    };
-    !fleet.bundles().values().any(|bundle| {
-        let may_revert = bundle.assignments.permits().get(&number).is_some_and(|permit| permit.revert.is_some());
-        may_revert && !bundle.reports.is_settled(number) || bundle.rollout.as_deref().is_some_and(is_in_wave)
-    })
+    let mut all = fleet.delivery().bundles.values().flat_map(|bundle| bundle.entries.values());
+    let may_revert = all.any(|entries| {
+        entries.has(number, Status::Fresh) && entries.permits.get(&number).is_some_and(|permit| permit.revert.is_some())
+    });
+    !may_revert && !fleet.delivery().is_on_trial(number)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use hub_desired::goal::Bits;
-    use proto_model::Permit;
-    use proto_model::revert::RevertPermit;
-
     use super::*;
-    use crate::state::{Bundle, Cluster};
 
     /// Runs three replicas for two hours. `route` gets the old and the wanted replica, and returns where the spoke
     /// arrives. Returns the spokes by replica, the number of redirects, and the time of the last.
@@ -184,20 +176,5 @@ mod tests {
         let polls = [100, 159, 160, 579, 580, 759, 760].map(|now| balancer.poll(500, Some(&peers), now));
         assert_eq!(polls, [None, None, due, due, None, None, due]);
         assert_eq!([761, 762].map(|now| balancer.poll(599, Some(&peers), now)), [None, due], "spokes are arriving");
-    }
-
-    #[test]
-    fn clusters_on_trial_or_in_a_running_wave_stay() {
-        let (mut fleet, mut bundle) = (Fleet::new("h"), Bundle::new());
-        let names = ["on-trial", "updated", "waiting", "earlier-wave"];
-        for (number, name) in (0..).zip(names) {
-            fleet.edit_for_test().clusters.insert(name.into(), Cluster { number, ..Cluster::default() });
-        }
-        let revert = Some(Box::new(RevertPermit { after_secs: 4, attempt: 1, protected_kinds: Default::default() }));
-        bundle.edit_for_test().permits.insert(0, Permit { revert, ..Permit::default() });
-        let (members, moved) = (Bits([1, 2].into()), Bits([1, 3].into()));
-        bundle.rollout = Some(Arc::new(Rollout { state: State::Running, members, moved, ..Rollout::default() }));
-        fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
-        assert_eq!(names.map(|name| may_redirect(&fleet, name)), [false, false, true, true]);
     }
 }

@@ -9,18 +9,15 @@ mod parts;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use hub_delivery::Library;
 use proto_model::assign::{self, Entry};
 use proto_model::delta::{Delta, Hello, Recount, Refusal, ToHub};
 use proto_model::query::QueryResult;
-use proto_model::receipt::Returned;
 use proto_model::resume::ReceivedVariants;
 use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 
 use super::notices::Notices;
-use super::receipts::{IssuedReceipts, Receipts};
 use super::target::Holding;
-use crate::planner::facts::InMemoryFacts;
-use crate::state::rollout::State;
 use crate::state::{Cluster, Fleet, Suspensions};
 use parts::ChangedBundle;
 
@@ -31,9 +28,10 @@ pub trait Variants {
     fn objects(&self, variant: &Digest) -> Option<Arc<Vec<(Digest, String)>>>;
 }
 
-impl Variants for InMemoryFacts {
+impl Variants for Library<'_> {
     fn objects(&self, variant: &Digest) -> Option<Arc<Vec<(Digest, String)>>> {
-        self.object_list(variant)
+        let loaded = self.variant(variant)?;
+        Some(Arc::new(loaded.meta.objects.iter().map(|object| (object.digest, object.identity.to_string())).collect()))
     }
 }
 
@@ -65,10 +63,8 @@ pub enum Item {
     /// The cluster's suspensions. The server adds the remaining durations ([`remaining_suspensions`]).
     Suspensions(Suspensions),
     Notice(proto_model::verdict::RolloutNotice),
-    /// The server seals them.
-    Receipts(Box<IssuedReceipts>),
-    /// Asks the spoke for its receipts and suspensions, for a resync.
-    ReceiptRequest,
+    /// Asks the spoke for the hub's suspensions, for a resync.
+    SuspensionRequest,
     /// Ends the session.
     Refused(Refusal),
 }
@@ -94,8 +90,8 @@ pub enum SessionEvent {
     Nacked(u64, String),
     /// The spoke's assignment of one bundle, during a resync.
     ResyncItem(Recount),
-    /// The spoke has sent all its assignments and, if it keeps any, its receipts.
-    ResyncComplete(Option<Box<Returned>>),
+    /// The spoke has sent all its assignments, and these suspensions.
+    ResyncComplete(suspend::Suspensions),
     Report(Report),
     Strays(proto_model::delta::Strays),
     ClusterError(String),
@@ -157,8 +153,6 @@ pub struct Session {
     is_resynced: bool,
     fence: Fence,
     held: Option<Holding>,
-    /// The entries that a spoke which may have lost content has for parked bundles; `None` unless it was asked.
-    kept_entries: Option<BTreeMap<String, Entry>>,
     /// The parts that the spoke kept from an interrupted delta; `None` until it has listed them.
     received: Option<ReceivedVariants>,
     items: VecDeque<Item>,
@@ -172,12 +166,10 @@ pub struct Session {
     must_repeat_welcome: bool,
     /// `None` for a spoke that knows no notices.
     notices: Option<Notices>,
-    /// `None` for a spoke that keeps no receipts.
-    receipts: Option<Receipts>,
-    /// Whether the resync still needs the spoke's receipts.
-    awaits_receipts: bool,
-    /// Those receipts, if they have arrived before the end of its assignments.
-    returned: Option<Box<Returned>>,
+    /// Whether the resync still needs the spoke's suspensions.
+    awaits_suspensions: bool,
+    /// Those suspensions, if they have arrived before the end of its assignments.
+    returned: suspend::Suspensions,
     /// Whether the spoke has sent nothing since the last probe.
     is_probed: bool,
 }
@@ -193,9 +185,7 @@ impl Session {
         if !fresh && target.as_ref().is_some_and(is_foreign) {
             return Err(Refusal::ForeignFence);
         }
-        // A spoke that has lost content withholds its fence. Only it knows the entry that it kept in place of a parked one.
-        let lists_entries = fresh && target.as_ref().is_some_and(|target| !target.parked.is_empty());
-        let held = target.as_ref().filter(|_| !lists_entries).and_then(|target| {
+        let held = target.as_ref().and_then(|target| {
             if hello.root == assign::root(&BTreeMap::new()) {
                 return Some(Holding::default());
             }
@@ -204,17 +194,17 @@ impl Session {
         let welcome = Item::Welcome {
             want_holding: held.is_none(),
             want_reports: level != Some(hello.reports_digest),
-            want_recount: target.is_none() || lists_entries,
+            want_recount: target.is_none(),
         };
-        let awaits_receipts = target.is_none() && hello.receipts.is_some();
-        let requests = [(hello.interrupted.has_parts, Item::ResumeRequest), (awaits_receipts, Item::ReceiptRequest)];
+        let awaits_suspensions = target.is_none() && hello.receipts.is_some();
+        let requests =
+            [(hello.interrupted.has_parts, Item::ResumeRequest), (awaits_suspensions, Item::SuspensionRequest)];
         let requests = requests.into_iter().filter_map(|(is_needed, request)| is_needed.then_some(request));
         let mut session = Self {
             target,
             is_resynced: false,
             fence: hello.fence.clone(),
             held,
-            kept_entries: lists_entries.then(BTreeMap::new),
             received: (!hello.interrupted.has_parts).then(ReceivedVariants::new),
             items: std::iter::once(welcome).chain(requests).collect(),
             in_flight: None,
@@ -226,9 +216,8 @@ impl Session {
             notices: (hello.apply_rules >= proto_model::verdict::APPLY_RULES
                 && hello.backend == proto_model::ansible::Backend::Kubernetes)
                 .then(Notices::default),
-            receipts: hello.receipts.map(Receipts::new),
-            awaits_receipts,
-            returned: None,
+            awaits_suspensions,
+            returned: suspend::Suspensions::new(),
             is_probed: false,
         };
         session.advance();
@@ -277,14 +266,13 @@ impl Session {
         }
     }
 
-    /// Queues the notices and receipts for the cluster's rollouts. Call it before [`Self::retarget`].
+    /// Queues the notices for the cluster's rollouts. Call it before [`Self::retarget`].
     pub fn follow_rollouts(&mut self, fleet: &Fleet, known: &Cluster) {
         // The spoke keeps one notice for each bundle, and has yet to use those for the delta in flight.
         let is_behind = self.in_flight.as_ref().is_some_and(|delta| delta.fence.generation != known.generation);
         if let Some(notices) = self.notices.as_mut().filter(|_| !is_behind) {
             notices.update(fleet, known.number);
         }
-        self.receipts.iter_mut().for_each(|receipts| receipts.update(fleet, known));
     }
 
     /// Queues a Welcome that requests nothing. Spokes of every release take the replicas' addresses from it.
@@ -302,12 +290,7 @@ impl Session {
         if self.is_probed {
             return false;
         }
-        let mut rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_deref());
-        self.is_probed = rollouts.any(|rollout| {
-            rollout.state == State::Running
-                && rollout.members.contains(known.number)
-                && rollout.moved.contains(known.number)
-        });
+        self.is_probed = fleet.delivery().is_on_trial(known.number);
         // The smallest request that every spoke answers.
         self.items.extend(self.is_probed.then_some(Item::ResumeRequest));
         true
@@ -325,19 +308,13 @@ impl Session {
                 self.advance();
                 self.complete_resync()
             }
-            ToHub::Returned(returned) if std::mem::take(&mut self.awaits_receipts) => {
-                self.returned = Some(Box::new(returned));
+            ToHub::Returned(returned) if std::mem::take(&mut self.awaits_suspensions) => {
+                self.returned = returned.suspensions;
                 self.complete_resync()
             }
             ToHub::Returned(_) => Some(SessionEvent::ProtocolError("unrequested Returned message")),
-            ToHub::Recount(recount) if self.target.is_some() => {
-                let Some(kept) = &mut self.kept_entries else {
-                    return Some(SessionEvent::ProtocolError("unrequested Recount message"));
-                };
-                if self.target.as_ref()?.may_resend(&recount.bundle, &recount.entry) {
-                    kept.insert(recount.bundle, recount.entry);
-                }
-                None
+            ToHub::Recount(_) if self.target.is_some() => {
+                Some(SessionEvent::ProtocolError("unrequested Recount message"))
             }
             ToHub::Recount(recount) => Some(SessionEvent::ResyncItem(recount)),
             ToHub::Resume(received) => {
@@ -368,8 +345,8 @@ impl Session {
     }
 
     fn complete_resync(&mut self) -> Option<SessionEvent> {
-        let is_complete = self.target.is_none() && self.held.is_some() && !self.awaits_receipts;
-        is_complete.then(|| SessionEvent::ResyncComplete(self.returned.take()))
+        let is_complete = self.target.is_none() && self.held.is_some() && !self.awaits_suspensions;
+        is_complete.then(|| SessionEvent::ResyncComplete(std::mem::take(&mut self.returned)))
     }
 
     /// Resends a rejected generation, because the cause may have been temporary.
@@ -406,12 +383,10 @@ impl Session {
         }
     }
 
-    /// These precede a delta, so that the spoke never starts suspended work, and has the receipt for what it runs. Only a
-    /// Welcome goes earlier.
+    /// These precede a delta, so that the spoke never starts suspended work. Only a Welcome goes earlier.
     fn next_urgent(&mut self) -> Option<Item> {
         let suspensions = self.unsent_suspensions.take().map(Item::Suspensions);
-        let notice = suspensions.or_else(|| self.notices.as_mut()?.take_unsent().map(Item::Notice));
-        notice.or_else(|| self.receipts.as_mut()?.take_unsent().map(Item::Receipts))
+        suspensions.or_else(|| self.notices.as_mut()?.take_unsent().map(Item::Notice))
     }
 
     /// Whether the spoke has exactly the current assignments.
@@ -439,7 +414,6 @@ impl Session {
         }
         self.held = Some(in_flight.held);
         self.fence = in_flight.fence;
-        self.kept_entries = None;
         self.end_delta();
         self.advance();
         Some(SessionEvent::Acked(generation))
@@ -474,12 +448,9 @@ impl Session {
         if self.in_flight.is_some() || self.fence == target.fence || self.refused == Some(generation) {
             return;
         }
-        let mut lost = self.kept_entries.clone().unwrap_or_default();
-        lost.retain(|name, entry| held.get(name).is_none() && target.may_resend(name, entry));
-        let (wanted, claimed) = target.deliverable(held, &lost);
+        let (wanted, claimed) = target.deliverable(held);
         let mut set = target.missing_from(held);
-        set.retain(|name, _| !target.parked.contains_key(name));
-        set.append(&mut lost);
+        set.retain(|name, _| wanted.get(name) != held.get(name));
         let forget = held.iter().filter(|(name, _)| wanted.get(name).is_none()).map(|(name, _)| name.into()).collect();
         let bundles = set
             .iter()

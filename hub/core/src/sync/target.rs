@@ -10,7 +10,7 @@ use proto_model::assign::{self, Entry};
 use proto_model::delta::HeldEntry;
 use proto_model::{Assignment, Digest, Fence, Permit, Variables};
 
-use crate::state::{Cluster, Fleet, is_only_claimed};
+use crate::state::{Cluster, Fleet};
 
 /// The digests of a spoke's entries, sorted by bundle. Clones share them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -77,8 +77,6 @@ pub struct Target {
     /// they may belong to another cluster.
     pub claimed: BTreeSet<Digest>,
     pub(super) holding: Holding,
-    /// Bundles whose entry a freeze keeps from the spoke, each with the pairs that the cluster is known to have run.
-    pub(super) parked: BTreeMap<String, Vec<Pair>>,
     /// In the order of `holding`.
     entries: Box<[SharedEntry]>,
 }
@@ -97,20 +95,22 @@ impl Target {
         known: &Cluster,
         variables: impl Fn(&Digest) -> Option<Arc<Variables>>,
     ) -> Option<Self> {
-        let mut holding = Vec::with_capacity(self.entries.len());
-        let mut entries = Vec::with_capacity(self.entries.len());
-        let mut claimed = BTreeSet::new();
-        for (name, bundle) in fleet.bundles() {
-            let pair = match bundle.assigned().contains_key(&known.number) {
-                true if fleet.delivery().is_stray(bundle, known.number) => continue,
-                true => Some(fleet.assigned(bundle, known.number)?),
-                false if bundle.assignments.removing().contains(known.number) => None,
-                false => continue,
-            };
-            if is_only_claimed(fleet.delivery(), bundle, known.number) && !bundle.has_goal(known.number) {
-                claimed.extend(pair.map(|pair| pair.variant));
+        let (delivery, cluster) = (fleet.delivery(), known.number);
+        let all = delivery.bundles.values().flat_map(|bundle| bundle.entries.iter().map(move |named| (named, bundle)));
+        let mut own = Vec::from_iter(all.filter(|((_, entries), _)| entries.is_sent_to(cluster)));
+        own.sort_unstable_by_key(|((name, _), _)| *name);
+        let mut holding = Vec::with_capacity(own.len());
+        let mut entries = Vec::with_capacity(own.len());
+        let (mut claimed, mut vouched) = (BTreeSet::new(), Vec::new());
+        for ((name, stored), bundle) in own {
+            let (pair, permit) = (stored.pair(cluster), stored.permit(cluster));
+            if fleet.was_recovered() {
+                let variant = pair.map(|pair| pair.variant);
+                match delivery.is_own_content(bundle, stored, cluster) {
+                    true => vouched.extend(variant),
+                    false => claimed.extend(variant),
+                }
             }
-            let permit = bundle.assignments.permit(known.number);
             let before = self.holding.position(name).and_then(|at| self.holding.0.get(at).zip(self.entries.get(at)));
             let (held, entry) = match before.filter(|(_, entry)| entry.pair() == pair && entry.permit == permit) {
                 Some((held, entry)) => (held.clone(), entry.clone()),
@@ -126,13 +126,8 @@ impl Target {
             holding.push(held);
             entries.push(entry);
         }
-        Some(Self {
-            fence: fleet.fence(known),
-            claimed,
-            parked: parked(fleet, known.number),
-            holding: Holding(holding.into()),
-            entries: entries.into(),
-        })
+        claimed.retain(|variant| !vouched.contains(variant));
+        Some(Self { fence: fleet.fence(known), claimed, holding: Holding(holding.into()), entries: entries.into() })
     }
 
     #[must_use]
@@ -148,30 +143,25 @@ impl Target {
     }
 
     /// The entries of a spoke after its next delta, and the variants among them that only the spoke vouches for.
-    /// `lost` are the entries that it gets back in place of parked ones.
-    pub(super) fn deliverable(&self, held: &Holding, lost: &BTreeMap<String, Entry>) -> (Holding, BTreeSet<Digest>) {
+    /// It keeps what it has in place of a claimed variant that it lacks.
+    pub(super) fn deliverable(&self, held: &Holding) -> (Holding, BTreeSet<Digest>) {
         let mut claimed = self.claimed.clone();
-        if self.parked.is_empty() {
+        if claimed.is_empty() {
             return (self.holding.clone(), claimed);
         }
         let is_foreign = |variant: &Digest| self.holding.iter().all(|(_, own)| own.variant != Some(*variant));
-        claimed.extend(self.parked.keys().filter_map(|name| held.get(name)?.variant).filter(is_foreign));
-        let entries = self.holding.0.iter().filter_map(|(name, entry)| {
-            let entry = match lost.get(&**name) {
-                Some(lost) => HeldEntry { digest: lost.digest(), variant: lost.assignment().map(|run| run.variant) },
-                None if self.parked.contains_key(&**name) => *held.get(name)?,
-                None => *entry,
-            };
-            Some((Arc::clone(name), entry))
-        });
-        (Holding(entries.collect()), claimed)
-    }
-
-    /// Whether the hub knows that the cluster ran this entry of a parked bundle. A spoke's word alone gets it no content.
-    pub(super) fn may_resend(&self, bundle: &str, entry: &Entry) -> bool {
-        let pair = entry.assignment().map(|run| Pair { variant: run.variant, variables: run.variables.digest() });
-        self.parked.get(bundle).zip(pair).is_some_and(|(known, pair)| known.contains(&pair))
-            && self.holding.get(bundle).is_some()
+        let mut entries = Vec::new();
+        for (name, entry) in self.holding.0.iter() {
+            let kept = held.get(name);
+            let is_claimed = entry.variant.is_some_and(|variant| self.claimed.contains(&variant));
+            if is_claimed && kept.is_none_or(|kept| kept.variant != entry.variant) {
+                claimed.extend(kept.and_then(|kept| kept.variant).filter(is_foreign));
+                entries.extend(kept.map(|kept| (Arc::clone(name), *kept)));
+            } else {
+                entries.push((Arc::clone(name), *entry));
+            }
+        }
+        (Holding(entries.into()), claimed)
     }
 
     /// All entries, by full bundle name.
@@ -179,20 +169,6 @@ impl Target {
     pub fn entries(&self) -> BTreeMap<String, Entry> {
         self.missing_from(&Holding::default())
     }
-}
-
-/// The bundles with a parked assignment. If there are any, a bundle that gives objects away waits too, because one of them
-/// may be the new owner.
-fn parked(fleet: &Fleet, cluster: u32) -> BTreeMap<String, Vec<Pair>> {
-    if !fleet.bundles().values().any(|bundle| bundle.assignments.frozen().parked.contains(cluster)) {
-        return BTreeMap::new();
-    }
-    let waiting = fleet.bundles().iter().filter(|(_, bundle)| {
-        let is_giving =
-            bundle.assignments.transferring().contains(cluster) && bundle.reports.unconfirmed().contains_key(&cluster);
-        bundle.assignments.frozen().parked.contains(cluster) || is_giving
-    });
-    waiting.map(|(name, bundle)| (name.clone(), fleet.delivery().received_pairs(bundle, cluster))).collect()
 }
 
 #[cfg(test)]
@@ -206,7 +182,7 @@ impl Target {
         };
         let entries: Box<[SharedEntry]> = variants.values().map(entry).collect();
         let holding: BTreeMap<_, _> = variants.into_keys().zip(entries.iter().map(SharedEntry::held)).collect();
-        Self { fence, claimed: BTreeSet::new(), parked: BTreeMap::new(), holding: holding.into(), entries }
+        Self { fence, claimed: BTreeSet::new(), holding: holding.into(), entries }
     }
 }
 
@@ -216,16 +192,17 @@ mod tests {
 
     use std::cell::Cell;
 
+    use hub_delivery::facts::Recounted;
+
     use super::*;
-    use crate::state::Bundle;
     use crate::state::command::{Command, Entry as LogEntry};
 
-    fn assign(fleet: &mut Fleet, name: &str, variant: &str, change: impl FnOnce(&mut Bundle)) {
-        let pair = Pair { variant: Digest::of(variant.as_bytes()), variables: Variables::default().digest() };
-        let mut bundle = Bundle::new();
-        bundle.edit_for_test().assigned.insert(0, fleet.edit_for_test().pairs.intern(pair));
-        change(&mut bundle);
-        fleet.edit_for_test().bundles.insert(name.into(), Arc::new(bundle));
+    fn assign(fleet: &mut Fleet, name: &str, variant: Option<&str>, deletions: u64) {
+        let pair = |name: &str| Pair { variant: Digest::of(name.as_bytes()), variables: Variables::default().digest() };
+        let permit = Permit { deletions, ..Permit::default() };
+        let mut delivery = fleet.delivery().clone();
+        delivery.resync(0, &[Recounted { bundle: name.into(), run: variant.map(pair), permit, objects: None }], &[]);
+        *fleet = fleet.with_delivery(delivery);
     }
 
     #[test]
@@ -235,7 +212,7 @@ mod tests {
         let commands = vec![Command::Declare { source: "main".into(), declared, undeclared: BTreeSet::new() }];
         fleet.apply(&LogEntry { parent: 0, at_unix_millis: 0, commands }).unwrap();
         for name in ["main/changed", "main/gone", "main/permit", "main/removed", "main/same"] {
-            assign(&mut fleet, name, "v1", |_| {});
+            assign(&mut fleet, name, Some("v1"), 0);
         }
         let reads = Cell::new(0);
         let variables = |_: &Digest| {
@@ -245,16 +222,13 @@ mod tests {
         let known = fleet.clusters()["one"].clone();
         let before = Target::of(&fleet, &known, variables).unwrap();
 
-        assign(&mut fleet, "main/added", "v1", |_| {});
-        assign(&mut fleet, "main/changed", "v2", |_| {});
-        assign(&mut fleet, "main/permit", "v1", |bundle| {
-            bundle.edit_for_test().permits.insert(0, Permit { deletions: 1, ..Permit::default() });
-        });
-        assign(&mut fleet, "main/removed", "v1", |bundle| {
-            bundle.edit_for_test().assigned.remove(&0);
-            bundle.edit_for_test().removing.0.insert(0);
-        });
-        fleet.edit_for_test().bundles.remove("main/gone");
+        assign(&mut fleet, "main/added", Some("v1"), 0);
+        assign(&mut fleet, "main/changed", Some("v2"), 0);
+        assign(&mut fleet, "main/permit", Some("v1"), 1);
+        assign(&mut fleet, "main/removed", None, 0);
+        let mut delivery = fleet.delivery().clone();
+        delivery.resync(0, &[], &["main/gone".into()]);
+        let fleet = fleet.with_delivery(delivery);
         reads.set(0);
         let after = before.updated(&fleet, &known, variables).unwrap();
         assert_eq!(reads.get(), 3);

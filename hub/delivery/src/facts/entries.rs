@@ -11,12 +11,14 @@ use super::pairs::Pairs;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entries {
-    /// As the release has it. A cluster that has a generation and no pair is removing the bundle.
+    /// As the release has it. A cluster that has a generation and no pair is removing the bundle, unless it is a stray.
     pub released: Pairs,
-    /// The variant that a cluster gets instead, because of moved objects or renamed dependencies.
+    /// The variant that a cluster gets instead, because of moved objects, renamed dependencies or observe mode.
     pub fitted: OrdMap<Cluster, Digest>,
-    /// The objects that a spoke has listed for a variant which a restored hub lacks.
+    /// The objects that a spoke has listed for a variant which a restored hub lacks, or for a stray bundle.
     pub listed: OrdMap<Cluster, Digest>,
+    /// What an observing cluster ran before. It gets that back when it stops observing.
+    pub shelved: OrdMap<Cluster, Pair>,
     /// A cluster without one may delete nothing.
     pub permits: OrdMap<Cluster, Permit>,
     /// The generation that last changed each entry. Older reports do not count.
@@ -24,10 +26,26 @@ pub struct Entries {
     pub status: Column<Status>,
 }
 
-/// A property of an entry. All but the first two come from the last report on it.
+/// One entry of a spoke, as it has reported that to a restored hub.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Recounted {
+    pub bundle: String,
+    /// `None` if the bundle is being removed.
+    pub run: Option<Pair>,
+    pub permit: Permit,
+    /// The digest of a body that lists the objects, if the hub lacks the variant.
+    pub objects: Option<Digest>,
+}
+
+/// A property of an entry. Those after `Fresh` come from the last report on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Status {
     Removing,
+    /// The cluster observes, so it only compares with the entry.
+    Compared,
+    /// The spoke has found the bundle's objects without having an entry. It is told nothing until a person removes them.
+    Stray,
     /// Its content has not worked since it was assigned.
     Fresh,
     Sync(Sync),
@@ -52,6 +70,10 @@ pub enum Status {
     PostponedDeletions,
     /// A hook has run that no rollback would revert.
     UnrevertedHook,
+    /// It has an image that no Pod runs.
+    IdleImages,
+    /// The report has a note on what its verdict does not cover.
+    Noted,
 }
 
 impl Entries {
@@ -75,6 +97,12 @@ impl Entries {
     #[must_use]
     pub fn has(&self, cluster: Cluster, status: Status) -> bool {
         self.status.get(&status).contains(cluster)
+    }
+
+    /// Whether the cluster's spoke is told to run or remove the bundle.
+    #[must_use]
+    pub fn is_sent_to(&self, cluster: Cluster) -> bool {
+        self.generations.contains_key(&cluster) && !self.has(cluster, Status::Stray)
     }
 
     /// Whether the spoke has carried out the deletions of its permit.
@@ -105,6 +133,9 @@ impl Entries {
         self.released.put(cluster, pair);
         self.fitted.remove(&cluster);
         self.listed.remove(&cluster);
+        self.shelved.remove(&cluster);
+        self.status.put(&Status::Compared, cluster, false);
+        self.status.put(&Status::Stray, cluster, false);
         self.status.put(&Status::Fresh, cluster, pair.is_some());
         self.status.put(&Status::Removing, cluster, pair.is_none());
     }

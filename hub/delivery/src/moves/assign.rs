@@ -2,6 +2,8 @@
 //!
 //! The bundles of an application follow each other in the order of `dependsOn`. Rollbacks, and moves that hand objects
 //! over, go in one delta. An update that has begun in a cluster finishes there, unless the cluster is suspended.
+//!
+//! Only a connected cluster gets an entry. Otherwise it could receive that much later, in a freeze or after a revert.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +25,7 @@ impl Delivery {
     pub(crate) fn assign(&mut self, library: Library<'_>, now: &Circumstances, id: AppId) -> Clusters {
         let before = self.clone();
         let scene = Scene { delivery: &before, now, library };
-        let due = scene.due(id) & &now.online;
+        let due = scene.due(id) & &now.online & &now.connected;
         if due.is_empty() || now.awaits_resume {
             return Clusters::new();
         }
@@ -67,6 +69,13 @@ impl Delivery {
                 issue(name, step.to, Permit::default());
             }
             None => issue(name, step.to, permit),
+        }
+        // The kubelet may have collected the images by the time that a retry needs them again.
+        if !bundle.pull_progress.is_empty() || !bundle.pulls.is_empty() {
+            for place in places::of_cluster(cluster).filter(|place| before.pull_progress.contains_key(place)) {
+                bundle.pull_progress.remove(&place);
+                bundle.pulls.take(place, |(content, _)| *content == step.version.content);
+            }
         }
         let hour = scene.now.guard_window.current;
         if scene.is_approved(step) {

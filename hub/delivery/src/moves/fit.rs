@@ -13,7 +13,7 @@ use proto_model::{Digest, Identity, Permit, Variant};
 use super::scene::Scene;
 use crate::circumstances::Circumstances;
 use crate::facts::{Bundle, BundleId, Delivery, Entries};
-use crate::library::Library;
+use crate::library::{BodyKind, Library};
 
 /// A variant as one cluster needs it.
 struct Fitting {
@@ -94,7 +94,10 @@ impl Scene<'_> {
         }
         let is_kept = |index: &usize| ceded.iter().all(|(object, _)| identities.get(*index) != Some(object));
         let objects = (0..loaded.variant.objects.len()).filter(is_kept).map(|index| loaded.variant.objects[index]);
-        Some(Fitting { variant: self.library.add(Variant { settings, objects: objects.collect() }.encode()), ceded })
+        Some(Fitting {
+            variant: self.library.add(BodyKind::Variant, Variant { settings, objects: objects.collect() }.encode()),
+            ceded,
+        })
     }
 
     fn name_in(self, cluster: Cluster, dependency: &str) -> Option<String> {

@@ -44,11 +44,6 @@ impl Mac {
         Ok(tag.as_ref().first_chunk().and_then(SealingKey::from_bytes).ok_or(SealError::Seal)?)
     }
 
-    /// The key of the receipts that spokes keep.
-    pub fn receipt_key(&self) -> Option<SealingKey> {
-        hmac::sign(&self.key, b"receipt key\0").as_ref().first_chunk().and_then(SealingKey::from_bytes)
-    }
-
     /// Derives a join token's id and secret. They are unpredictable without the key, and the same for a retried
     /// request.
     pub fn join_token(&self, operator: &str, request_id: &str) -> (String, String) {

@@ -1,7 +1,8 @@
 //! Stops a recovered hub from waiting for content that was lost with the hub before it.
 //!
 //! A restored hub learns of newer releases from its clusters, and may never get their content. While its state refers to
-//! that content as stored, no backup is complete and no new replica votes. 0.2.0 could leave a hub like that.
+//! that content as stored, no backup is complete and no new replica votes. A lost body can also be rendered again,
+//! and then every replica must have it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use std::time::{Duration, Instant};
 use hub_core::state::command::{Command, RestoreFinding};
 use hub_core::state::{Fleet, Source};
 use imbl::OrdMap;
+use proto_model::Digest;
 use tokio::task::spawn_blocking;
 use tracing::{debug, info};
 
@@ -53,9 +55,15 @@ async fn give_up(
     bodies: Arc<BodyCache>,
     leader: &LeaderHandle,
 ) -> anyhow::Result<usize> {
-    let missing =
-        spawn_blocking(move || gc::missing(&fleet, bodies.store()).map(|missing| fleet.dispensable_bodies(&missing)))
-            .await??;
+    let (missing, found) = spawn_blocking(move || {
+        anyhow::Ok((dispensable(&fleet, gc::missing(&fleet, bodies.store())?), gc::found(&fleet, bodies.store())?))
+    })
+    .await??;
+    if !found.is_empty() {
+        leader
+            .command(Command::Restore(RestoreFinding::FoundBodies(found.into_iter().take(BODIES_MAX).collect())))
+            .await?;
+    }
     if missing.is_empty() {
         return Ok(0);
     }
@@ -64,4 +72,13 @@ async fn give_up(
         leader.command(Command::Restore(RestoreFinding::LostBodies(lost.iter().copied().collect()))).await?;
     }
     Ok(lost.len())
+}
+
+/// A cluster's entry is not among them, because only a resync says which objects it has.
+fn dispensable(fleet: &Fleet, mut missing: Vec<Digest>) -> Vec<Digest> {
+    if !missing.is_empty() {
+        let optional = &(&fleet.delivery().referenced() | &fleet.variants()) - &fleet.delivery().assigned_bodies();
+        missing.retain(|digest| optional.contains(digest));
+    }
+    missing
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use hub_core::leader::metric_gates::{Check, GateScheduler, Measurement, parse_response};
-use hub_core::state::command::Command;
-use hub_core::state::{GateResult, GateVerdict};
+use hub_core::state::command::{Command, GateResult};
+use hub_delivery::GateVerdict;
 use hub_desired::source::catalog::spec::PrometheusSpec;
 use hub_http::{Proxy, error_chain};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap};
@@ -72,15 +72,10 @@ impl MetricGates {
     async fn propose(&self, result: GateResult) {
         let bundle = result.bundle.clone();
         match &result.verdict {
-            GateVerdict::Passed { .. } => info!(bundle, "the wave's metric gates are within their bounds"),
-            GateVerdict::NoData { reason, .. } => warn!(bundle, reason, "a metric gate holds the wave"),
-            GateVerdict::Failed { reason } => warn!(bundle, reason, "a metric gate failed the wave"),
-            GateVerdict::Later(Some(breach)) => {
-                warn!(bundle, reason = breach.reason, "a metric gate of a passed wave holds the rollout")
-            }
-            GateVerdict::Later(None) => {
-                info!(bundle, "the metric gates of a passed wave are within their bounds again")
-            }
+            GateVerdict::Passed => info!(bundle, "the wave's metric gates are within their bounds"),
+            GateVerdict::Tolerated => info!(bundle, "a metric gate is out of bounds, but within its failureLimit"),
+            GateVerdict::NoData(reason) => warn!(bundle, reason, "a metric gate holds the wave"),
+            GateVerdict::Failed(reason) => warn!(bundle, reason, "a metric gate is out of bounds"),
         }
         if let Err(error) = self.leader.command(Command::MetricGate(result)).await {
             warn!(bundle, %error, "cannot record the result of the metric gates; they will be measured again");
@@ -90,12 +85,17 @@ impl MetricGates {
 
 async fn measure(check: Check, credentials_dir: Option<PathBuf>, slots: Arc<Semaphore>) -> (Check, Vec<Measurement>) {
     let _slot = slots.acquire().await;
-    let server = check.server.clone();
-    let client = spawn_blocking(move || client(&server, credentials_dir)).await;
-    let measurements = match client.unwrap_or_else(|_| Err(panicked("loading credentials"))) {
-        Ok(client) => join_all(check.gates.iter().map(|gate| query(&client, &check.server, &gate.query))).await,
-        Err(reason) => vec![Err(reason); check.gates.len()],
-    };
+    let mut measurements = Vec::new();
+    // An untried change has the gates of earlier stages too, which can name other servers.
+    for gates in check.gates.chunk_by(|(first, _), (second, _)| first == second) {
+        let Some((server, _)) = gates.first() else { continue };
+        let (own, dir) = (server.clone(), credentials_dir.clone());
+        let client = spawn_blocking(move || client(&own, dir)).await;
+        measurements.extend(match client.unwrap_or_else(|_| Err(panicked("loading credentials"))) {
+            Ok(client) => join_all(gates.iter().map(|(_, gate)| query(&client, server, &gate.query))).await,
+            Err(reason) => vec![Err(reason); gates.len()],
+        });
+    }
     (check, measurements)
 }
 

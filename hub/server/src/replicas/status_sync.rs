@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::planner::PlannerInputs;
+use hub_core::inputs::PlannerInputs;
 use hub_core::sync::transit::Transit;
 use hub_views::status::Connection;
 use prost::Message as _;

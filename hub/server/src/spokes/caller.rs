@@ -128,10 +128,11 @@ pub(crate) fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Resul
             "cluster {cluster:?} not found; list clusters with `drover get clusters`"
         )));
     };
-    let mut matches = fleet.bundles().iter().filter(|(full, bundle)| {
-        let is_named = *full == name || full.split_once('/').is_some_and(|(_, short)| short == name);
-        is_named
-            && (fleet.assigned(bundle, known.number).is_some() || bundle.assignments.removing().contains(known.number))
+    // After a rename, a cluster has the former name until its next update.
+    let is_named = |full: &str| full == name || full.split_once('/').is_some_and(|(_, short)| short == name);
+    let mut matches = fleet.delivery().bundles.values().filter_map(|bundle| {
+        let sent = || bundle.entries.iter().find(|(_, entries)| entries.is_sent_to(known.number));
+        bundle.running(known.number).or_else(sent).filter(|(own, _)| is_named(own) || is_named(&bundle.spec.name))
     });
     match (matches.next(), matches.next()) {
         (Some((only, _)), None) => Ok(only.clone()),

@@ -15,7 +15,6 @@ mod prepull;
 mod profile;
 mod query_queue;
 mod rebalance;
-mod receipts;
 mod registry;
 mod resync;
 mod strays;

@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use hub_core::bodies::Bodies;
 use hub_core::prepull::{Check, PrepullScheduler, PullFinder, PullPlan, Task};
+use hub_delivery::{Cache, Library};
 use proto_model::prepull::{PrepullQuery, Progress};
 use proto_model::query::{Answer, Query, Question};
-use proto_model::{Digest, Variables};
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
 use tonic::Status;
@@ -29,16 +28,6 @@ pub(crate) struct Prepuller {
     pub(crate) bodies: Arc<BodyCache>,
     pub(crate) status: Arc<StatusStore>,
     pub(crate) leader: LeaderHandle,
-}
-
-impl Bodies for Prepuller {
-    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
-        self.bodies.get(digest)
-    }
-
-    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
-        self.bodies.variables(digest)
-    }
 }
 
 impl Prepuller {
@@ -68,7 +57,11 @@ impl Prepuller {
             if let Some(error) = proposals.await.into_iter().find_map(Result::err) {
                 warn!(%error, "cannot record the progress of image pulls; the spokes will be asked again");
             }
-            for check in scheduler.due(log.state().fleet(), &self.status.planner_inputs(), now_millis) {
+            let due = {
+                let library = Library { bodies: &*self.bodies, cache: &Cache::default() };
+                scheduler.due(log.state().fleet(), library, &self.status.planner_inputs(), now_millis)
+            };
+            for check in due {
                 let (this, finder) = (self.clone(), Arc::clone(&finder));
                 checks.spawn(async move {
                     let result = Box::pin(this.check(&check, finder)).await;
@@ -83,8 +76,8 @@ impl Prepuller {
             Task::Clean => return self.ask(check, PrepullQuery::default()).await,
             Task::Skip(note) => PullPlan { note: note.into(), ..PullPlan::default() },
             Task::Pull { goal, assigned } => {
-                let (this, mut finder) = (self.clone(), finder.lock_owned().await);
-                let plan = spawn_blocking(move || finder.plan(goal, assigned, &this)).await;
+                let (bodies, mut finder) = (Arc::clone(&self.bodies), finder.lock_owned().await);
+                let plan = spawn_blocking(move || finder.plan(goal, assigned, &*bodies)).await;
                 plan.unwrap_or_else(|_| Err(panicked("listing images")))?
             }
         };

@@ -5,23 +5,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_core::leader::proposals::changes_fleet;
-use hub_core::planner::guard::Facts as _;
 use hub_core::state::SessionId;
 use hub_core::state::command::{Command, ResyncedCluster};
 use hub_core::sync::resync::{self, Difference, Spoke};
-use hub_desired::removals::Identities;
-use hub_store::{Kind, StoreError};
+use hub_store::StoreError;
 use parking_lot::Mutex;
 use proto_model::delta::Recount;
-use proto_model::receipt::Returned;
-use proto_model::{Digest, Report, Variables};
+use proto_model::suspend::Suspensions;
+use proto_model::{Digest, Report};
 use tokio::task::spawn_blocking;
 use tracing::info;
 
+use super::SpokeServer;
 use super::turn::ResyncPlace;
-use super::{SpokeServer, receipts};
 use crate::limits;
-use crate::storage::{BodyCache, gc};
+use crate::storage::{gc, stored_kind};
 
 /// Short, because unused content can be collected at any time.
 const CHECK_VALID_FOR: Duration = Duration::from_secs(1);
@@ -31,7 +29,7 @@ const CHECK_VALID_FOR: Duration = Duration::from_secs(1);
 pub(super) struct Resync {
     bundles: Vec<Recount>,
     bytes: usize,
-    returned: Option<Box<Returned>>,
+    suspensions: Suspensions,
     place: Option<ResyncPlace>,
 }
 
@@ -48,8 +46,8 @@ impl Resync {
         self.bundles.len() <= limits::BUNDLES_PER_CLUSTER_MAX && self.bytes <= limits::RECOUNTS_BYTES_MAX
     }
 
-    pub(super) fn with_returned(self, returned: Option<Box<Returned>>) -> Self {
-        Self { returned, ..self }
+    pub(super) fn with_suspensions(self, suspensions: Suspensions) -> Self {
+        Self { suspensions, ..self }
     }
 
     /// Writes the reported bundles to the log. After an error, the spoke sends them again.
@@ -93,23 +91,6 @@ impl CheckedVariants {
     }
 }
 
-/// Checks variants against the store, because a cached one may have been collected.
-struct Stored<'a>(&'a BodyCache, &'a CheckedVariants);
-
-impl resync::Bodies for Stored<'_> {
-    fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
-        self.0.variables(digest)
-    }
-
-    fn has_variant(&self, digest: &Digest) -> bool {
-        self.1.is_complete(digest, Instant::now(), || gc::is_complete(self.0.store(), digest).unwrap_or(false))
-    }
-
-    fn reported_identities(&self, digest: &Digest) -> Option<Arc<Identities>> {
-        self.0.reported_identities(digest)
-    }
-}
-
 /// Compares the spoke's bundles with Fleet and stores the bodies needed. Returns the commands and the digests of those
 /// bodies. Blocks.
 fn compare(
@@ -118,19 +99,16 @@ fn compare(
     reported: Resync,
 ) -> Result<(Vec<ResyncedCluster>, Vec<Digest>), StoreError> {
     let state = server.log.state();
-    let unsealed = reported.returned.map(|returned| receipts::unseal(&server.identity.mac, spoke.cluster, *returned));
-    let Difference { commands, variables, identities } = resync::compare(
-        state.fleet(),
-        spoke,
-        reported.bundles,
-        unsealed,
-        &Stored(&server.bodies, &server.checked_variants),
-    );
-    let variables = variables.iter().map(|body| (Digest::of(body), Kind::Variables, &**body));
-    let identities = identities.iter().map(|body| (Digest::of(body), Kind::Identities, &**body));
-    let all: Vec<(Digest, Kind, &[u8])> = variables.chain(identities).collect();
-    server.bodies.put_local(&all)?;
-    Ok((commands, all.into_iter().map(|(digest, ..)| digest).collect()))
+    // It asks the store, because a cached variant may have been collected.
+    let has_variant = |digest: &Digest| {
+        let check = || gc::is_complete(server.bodies.store(), digest).unwrap_or(false);
+        server.checked_variants.is_complete(digest, Instant::now(), check)
+    };
+    let Difference { commands, bodies } =
+        resync::compare(state.fleet(), spoke, reported.bundles, reported.suspensions, has_variant);
+    let all = bodies.iter().map(|(digest, (kind, body))| (*digest, stored_kind(*kind), &**body));
+    server.bodies.put_local(&Vec::from_iter(all))?;
+    Ok((commands, bodies.into_keys().collect()))
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, RestoreFinding};
-use hub_desired::removals::Identities;
+use hub_core::sync::strays::{finding_of, object_list};
 use hub_store::Kind;
+use proto_model::Digest;
 use proto_model::delta::Strays;
-use proto_model::{Digest, Variables};
 use tokio::task::spawn_blocking;
 use tracing::{debug, info};
 
@@ -55,12 +55,12 @@ impl StrayWriter {
 
 async fn record(server: &Arc<SpokeServer>, cluster: &str, strays: &Strays) -> Result<(), String> {
     let state = server.log.state();
-    let finding = state.fleet().finding_of(cluster, strays).ok_or("the bundle is changing or held")?;
+    let finding = finding_of(state.fleet(), cluster, strays).ok_or("the bundle is changing or held")?;
     if matches!(finding, RestoreFinding::StrayBundle { .. }) {
         if has_defect(server, state.fleet(), &strays.bundle) {
             return Err("the bundle has a defect, so Git may want it in this cluster".into());
         }
-        store_bodies(server, strays).await?;
+        store_list(server, strays).await?;
     }
     server.leader.command(Command::Restore(finding)).await.map(drop).map_err(|error| error.to_string())
 }
@@ -71,17 +71,12 @@ fn has_defect(server: &SpokeServer, fleet: &Fleet, bundle: &str) -> bool {
     found.is_none_or(|found| found.defects.iter().any(|defect| defect.bundle.as_deref() == Some(bundle)))
 }
 
-async fn store_bodies(server: &SpokeServer, strays: &Strays) -> Result<(), String> {
-    let (objects, table) = (
-        Identities { objects: strays.objects.clone(), ..Identities::default() }.encode(),
-        Variables::default().encode(),
-    );
-    let (digests, bodies) = ([Digest::of(&objects), Digest::of(&table)], Arc::clone(&server.bodies));
-    let stored = spawn_blocking(move || {
-        bodies.put_local(&[(digests[0], Kind::Identities, &objects), (digests[1], Kind::Variables, &table)])
-    });
+async fn store_list(server: &SpokeServer, strays: &Strays) -> Result<(), String> {
+    let objects = object_list(strays);
+    let (digest, bodies) = (Digest::of(&objects), Arc::clone(&server.bodies));
+    let stored = spawn_blocking(move || bodies.put_local(&[(digest, Kind::Identities, &objects)]));
     stored.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    let replicated = server.replicas.replicate(&server.bodies, digests.into());
+    let replicated = server.replicas.replicate(&server.bodies, vec![digest]);
     tokio::time::timeout(std::time::Duration::from_secs(limits::RECOUNT_SECS_MAX), replicated)
         .await
         .map_err(|error| error.to_string())

@@ -190,7 +190,6 @@ struct SpokeStream<'a> {
     /// The generation in the spoke's Hello.
     hello_generation: u64,
     age_recipients: proto_model::encrypted::AgeRecipients,
-    is_observing: bool,
     profile: ProfileWriter,
     resync: Resync,
     strays: StrayWriter,
@@ -218,6 +217,14 @@ impl<'a> SpokeStream<'a> {
             debug!(cluster, %refused, "attach refused");
             End::Refused(Refusal::Retry)
         })?;
+        // An observer must never count as connected and managed, and a former one must not be sent the head again.
+        let mode = server.log.state().fleet().mode_of_spoke(cluster, session, hello.is_observing);
+        if let Some(command) = mode {
+            server.leader.command(command).await.map_err(|refused| {
+                debug!(cluster, %refused, "cannot store the spoke's mode");
+                End::Refused(Refusal::Retry)
+            })?;
+        }
         let stream = server.registry.attach(cluster, session, &hello).ok_or(End::Refused(Refusal::Displaced))?;
         let opened = Self::open(server, cluster, peer, &hello, session, Arc::clone(&stream));
         if opened.is_err() {
@@ -280,7 +287,6 @@ impl<'a> SpokeStream<'a> {
             // Without a hub id, the generation is not covered by a MAC.
             hello_generation: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
             age_recipients: hello.age_recipients.clone(),
-            is_observing: hello.is_observing,
             profile: ProfileWriter::default(),
             resync: Resync::default(),
             strays: StrayWriter::default(),
@@ -392,10 +398,7 @@ impl<'a> SpokeStream<'a> {
                 sending(&encoded(&ToSpoke::Suspensions(remaining_suspensions(&all, unix_millis())))?, false)
             }
             Item::Notice(notice) => sending(&encoded(&ToSpoke::RolloutNotice(notice))?, false),
-            Item::Receipts(issued) => {
-                sending(&encoded(&super::receipts::seal(&self.server.identity.mac, self.cluster, *issued))?, false)
-            }
-            Item::ReceiptRequest => sending(&encoded(&ToSpoke::ReceiptRequest)?, false),
+            Item::SuspensionRequest => sending(&encoded(&ToSpoke::ReceiptRequest)?, false),
             Item::Refused(reason) => return Err(End::Refused(reason)),
         });
         Ok(())
@@ -422,7 +425,6 @@ impl<'a> SpokeStream<'a> {
         let state = self.server.log.state();
         let (fleet, cluster, id) = (state.fleet(), self.cluster, self.id);
         let commands = [
-            ("mode", fleet.mode_of_spoke(cluster, id, self.is_observing)),
             ("apply rules", admission::spoke_rules(fleet, cluster, id, self.apply_rules)),
             ("CA", fleet.ca_of_spoke(cluster, id, self.peer.ca_serial)),
             ("age public keys", fleet.age_recipients_of_spoke(cluster, id, &self.age_recipients)),
@@ -439,7 +441,7 @@ impl<'a> SpokeStream<'a> {
         let fleet = state.fleet();
         let known = fleet.clusters().get(self.cluster).filter(|known| known.leaving.is_some());
         let has_left = known.is_some_and(|known| {
-            self.session.holds(&fleet.fence(known)) && fleet.delivery().bundles_in(known).is_empty()
+            self.session.holds(&fleet.fence(known)) && !fleet.delivery().has_entries(known.number)
         });
         if !has_left {
             return;
@@ -503,8 +505,8 @@ impl<'a> SpokeStream<'a> {
                     .then_some(())
                     .ok_or_else(|| End::ProtocolError("the resync exceeds the size limits of a cluster".into()));
             }
-            Some(SessionEvent::ResyncComplete(returned)) => {
-                let resync = std::mem::take(&mut self.resync).with_returned(returned);
+            Some(SessionEvent::ResyncComplete(suspensions)) => {
+                let resync = std::mem::take(&mut self.resync).with_suspensions(suspensions);
                 let _turn = self.server.attaching.acquire().await;
                 let result = Box::pin(resync.finish(self.server, self.cluster, self.id, self.hello_generation));
                 let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
@@ -543,7 +545,7 @@ impl<'a> SpokeStream<'a> {
         // Reports for unknown bundles must not take up the leader's queue, nor those that a spoke repeats to a new replica.
         // Any other one may have to replace a queued report.
         let is_news = match status.own_report(self.cluster, &report.bundle) {
-            Some(_) => log.state().fleet().bundles().contains_key(&report.bundle),
+            Some(_) => log.state().fleet().bundle(&report.bundle).is_some(),
             None => changes_fleet(log.state().fleet(), self.cluster, self.id, &report),
         };
         if status.record_report(self.cluster, &report) && is_news {

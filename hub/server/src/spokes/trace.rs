@@ -38,8 +38,9 @@ pub(super) fn report(server: &SpokeServer, cluster: &str, report: &Report) {
 fn span(server: &SpokeServer, cluster: &str, bundle: &str, variant: Option<Digest>) -> Span {
     let state = server.log.state();
     let fleet = state.fleet();
-    let commit = fleet.bundles().get(bundle).zip(fleet.clusters().get(cluster)).and_then(|(known, cluster)| {
-        let is_assigned = fleet.assigned(known, cluster.number).is_some_and(|pair| Some(pair.variant) == variant);
+    let commit = fleet.bundle(bundle).zip(fleet.clusters().get(cluster)).and_then(|(known, cluster)| {
+        let pair = known.entries.get(bundle)?.pair(cluster.number);
+        let is_assigned = pair.is_some_and(|pair| Some(pair.variant) == variant);
         if is_assigned { fleet.delivery().assigned_commit(known, cluster.number) } else { None }
     });
     let variant = variant.map(|variant| display(variant.short()));

@@ -90,16 +90,10 @@ impl SpokeServer {
 }
 
 fn rolled_back(before: &Fleet, now: &Fleet) -> RoaringBitmap {
-    let mut clusters = RoaringBitmap::new();
-    for (name, new) in now.bundles().iter().filter(|(_, bundle)| bundle.is_rolling_back()) {
-        if let Some(old) = before.bundles().get(name) {
-            clusters |= old.assigned().changed_set(new.assigned());
-        }
-    }
-    clusters
+    now.delivery().rolled_back(before.delivery())
 }
 
-/// The clusters whose record, notices or receipts may have changed.
+/// The clusters whose record or notices may have changed.
 fn changed_clusters(before: &Fleet, now: &Fleet) -> RoaringBitmap {
     // Suspensions are sent again when a recovered hub is resumed.
     let is_resumed = before.recovery().is_some() && now.recovery().is_none();
@@ -113,15 +107,7 @@ fn changed_clusters(before: &Fleet, now: &Fleet) -> RoaringBitmap {
             clusters.insert(new.number);
         }
     }
-    for change in before.bundles().diff(now.bundles()) {
-        let DiffItem::Update { old: (_, old), new: (_, new) } = change else { continue };
-        clusters |= now.changed_receipts(new, before, old);
-        let soaking = if new.is_soaking() { new } else { old };
-        if let Some(rollout) = soaking.rollout.as_ref().filter(|_| old.is_soaking() != new.is_soaking()) {
-            clusters |= &rollout.moved.0;
-        }
-    }
-    clusters
+    clusters | now.delivery().changed_notices(before.delivery())
 }
 
 #[cfg(test)]

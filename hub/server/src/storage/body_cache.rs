@@ -8,9 +8,9 @@ use std::hash::Hash;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use hub_core::planner::guard::UnrenderedKeep;
-use hub_core::planner::guard::{Facts, ObjectSet};
 use hub_core::sync::session::Variants;
+use hub_delivery::facts::NO_VARIABLES;
+use hub_delivery::{Bodies, BodyKind, Made};
 use hub_desired::desired::VariantMeta;
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
@@ -18,9 +18,7 @@ use hub_desired::source::catalog::Catalog;
 use hub_store::{Kind, Store, StoreError};
 use lru::LruCache;
 use parking_lot::Mutex;
-use proto_model::ansible::Backend;
 use proto_model::delta::{BodyPart, ToSpoke, VariantPart};
-use proto_model::variant::Dependency;
 use proto_model::{Digest, Object, Variables, Variant};
 use proto_wire::{Encoded, compress, sync as msg, to_spoke};
 use tokio::sync::Notify;
@@ -37,15 +35,6 @@ type Objects = Arc<Vec<(Digest, String)>>;
 
 /// Encoded by the first caller; `None` if encoding failed.
 type EncodeOnce = Arc<OnceLock<Option<EncodedPart>>>;
-
-/// The facts about a variant that every plan needs. They stay cached when its much larger metadata does not.
-struct VariantSummary {
-    /// `None` if the names of its objects depend on variables.
-    object_set: Option<ObjectSet>,
-    backend: Backend,
-    apply_rules: u32,
-    depends_on: Vec<Dependency>,
-}
 
 pub(crate) struct BodyCache {
     store: Arc<Store>,
@@ -64,11 +53,8 @@ pub(crate) struct BodyCache {
     catalogs: Mutex<BTreeMap<Digest, Weak<Catalog>>>,
     variables: Cache<Digest, Arc<Variables>>,
     metas: Cache<Digest, Arc<VariantMeta>>,
-    summaries: Cache<Digest, Arc<VariantSummary>>,
     objects: Cache<Digest, Objects>,
     identities: Cache<Pair, Arc<Identities>>,
-    reported: Cache<Digest, Arc<Identities>>,
-    unrendered_keeps: Cache<Digest, Arc<[UnrenderedKeep]>>,
     parts: Cache<(Digest, Option<Digest>), EncodeOnce>,
 }
 
@@ -86,11 +72,8 @@ impl BodyCache {
             catalogs: Mutex::default(),
             variables: Cache::new(bytes),
             metas: Cache::new(bytes),
-            summaries: Cache::new(bytes),
             objects: Cache::new(bytes),
             identities: Cache::new(bytes),
-            reported: Cache::new(bytes),
-            unrendered_keeps: Cache::new(bytes),
             parts: Cache::new(limits::SHARED_PARTS_BYTES_MAX),
         }
     }
@@ -108,6 +91,11 @@ impl BodyCache {
         self.put_local(bodies)?;
         self.unreplicated.lock().extend(bodies.iter().map(|(digest, ..)| *digest));
         Ok(())
+    }
+
+    /// Like [`Self::put`], for the bodies that decisions have made.
+    pub(crate) fn put_made(&self, made: &Made) -> Result<(), StoreError> {
+        self.put(&Vec::from_iter(made.iter().map(|(digest, (kind, body))| (*digest, stored_kind(*kind), &**body))))
     }
 
     /// Like [`Self::put`], but does not queue the bodies for replication.
@@ -176,10 +164,8 @@ impl BodyCache {
     pub(crate) fn evict_idle(&self) {
         self.variables.evict_idle();
         self.metas.evict_idle();
-        self.summaries.evict_idle();
         self.objects.evict_idle();
         self.identities.evict_idle();
-        self.reported.evict_idle();
         self.parts.evict_idle();
     }
 
@@ -189,6 +175,10 @@ impl BodyCache {
 
     /// Reads a body. If it is not in the store, requests it from the other replicas and returns `None`.
     pub(crate) fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        // The state does not keep that one alive.
+        if *digest == *NO_VARIABLES {
+            return Some(Variables::default().encode().into());
+        }
         match self.store.get(digest) {
             Ok(None) => {
                 self.mark_missing(*digest);
@@ -255,17 +245,15 @@ impl BodyCache {
         })
     }
 
-    fn summary(&self, variant: &Digest) -> Option<Arc<VariantSummary>> {
-        self.summaries.get_or(*variant, || {
-            let meta = self.meta(variant)?;
-            let fixed = if meta.binds_identities() { None } else { meta.removals(&Variables::default()).ok() };
-            let summary = VariantSummary {
-                object_set: fixed.as_ref().map(ObjectSet::of),
-                backend: meta.backend(),
-                apply_rules: meta.apply_rules,
-                depends_on: meta.depends_on.clone(),
-            };
-            Some((Arc::new(summary), 128 * (1 + meta.depends_on.len())))
+    /// The objects that a pair deploys.
+    pub(crate) fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
+        let meta = self.meta(&pair.variant)?;
+        // Most bundles use no variables in object names, so one entry serves the whole fleet.
+        let variables = if meta.binds_identities() { pair.variables } else { Digest::default() };
+        self.identities.get_or(Pair { variables, ..*pair }, || {
+            let out = meta.removals(&*self.variables(&pair.variables)?).ok()?;
+            let bytes = out.objects.len() * 192 + 128;
+            Some((Arc::new(out), bytes))
         })
     }
 
@@ -307,65 +295,13 @@ impl BodyCache {
     }
 }
 
-impl Facts for BodyCache {
-    fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        // Most bundles use no variables in object names, so one entry serves the whole fleet.
-        let variables = self.summary(&pair.variant)?.object_set.map_or(pair.variables, |_| Digest::default());
-        self.identities.get_or(Pair { variables, ..*pair }, || {
-            let variables = self.variables(&pair.variables)?;
-            let out = self.meta(&pair.variant)?.removals(&variables).ok()?;
-            let bytes = out.objects.len() * 192 + 128;
-            Some((Arc::new(out), bytes))
-        })
+impl Bodies for BodyCache {
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.get(digest)
     }
 
     fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
         self.variables(digest)
-    }
-
-    fn contents(&self, pair: &Pair) -> Option<hub_desired::desired::Contents> {
-        self.meta(&pair.variant)?.contents(&*self.variables(&pair.variables)?).ok()
-    }
-
-    fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
-        self.summary(variant)?.object_set
-    }
-
-    fn unrendered_keeps(&self, defects: &Digest) -> Option<Arc<[UnrenderedKeep]>> {
-        self.unrendered_keeps.get_or(*defects, || {
-            let found = super::commit_notes::unrendered_keeps(&self.defects(defects)?.commits);
-            let bytes = found.len() * 256 + 128;
-            Some((found.into(), bytes))
-        })
-    }
-
-    fn pending_template(&self, table: &Digest) -> Option<Digest> {
-        hub_desired::goal::pending::template(&*self.variables(table)?)
-    }
-
-    fn has_all_variables(&self, pair: &Pair) -> bool {
-        let (meta, variables) = (self.meta(&pair.variant), self.variables(&pair.variables));
-        meta.zip(variables).is_some_and(|(meta, variables)| meta.has_all_variables(&variables))
-    }
-
-    fn backend(&self, variant: &Digest) -> Option<Backend> {
-        self.summary(variant).map(|summary| summary.backend)
-    }
-
-    fn required_rules(&self, variant: &Digest) -> Option<u32> {
-        self.summary(variant).map(|summary| summary.apply_rules)
-    }
-
-    fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
-        self.summary(variant).map(|summary| summary.depends_on.clone())
-    }
-
-    fn reported_identities(&self, body: &Digest) -> Option<Arc<Identities>> {
-        self.reported.get_or(*body, || {
-            let out = Identities::decode(&self.get(body)?)?;
-            let bytes = out.objects.len() * 192 + 128;
-            Some((Arc::new(out), bytes))
-        })
     }
 }
 
@@ -379,6 +315,15 @@ impl Variants for BodyCache {
             let bytes = out.iter().map(|(_, key)| key.len() + 96).sum::<usize>() + 64;
             Some((Arc::new(out), bytes))
         })
+    }
+}
+
+pub(crate) fn stored_kind(kind: BodyKind) -> Kind {
+    match kind {
+        BodyKind::Variant => Kind::Variant,
+        BodyKind::Variables => Kind::Variables,
+        BodyKind::Identities => Kind::Identities,
+        BodyKind::Defects => Kind::Catalog,
     }
 }
 

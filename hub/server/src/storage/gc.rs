@@ -98,11 +98,18 @@ pub(crate) fn missing(fleet: &Fleet, store: &Store) -> Result<Vec<Digest>, Store
     store.missing(needed(fleet, store)?)
 }
 
-/// Everything that Fleet references, including the objects of its variants. Fails if a variant cannot be decoded, so
-/// that nothing is deleted on incomplete information.
+/// Everything that Fleet references, including the objects of its variants. A lost body counts only if it is here again.
+/// Fails if a variant cannot be decoded, so that nothing is deleted on incomplete information.
 pub(crate) fn needed(fleet: &Fleet, store: &Store) -> Result<BTreeSet<Digest>, StoreError> {
     let mut needed = fleet.referenced();
-    for digest in fleet.variants() {
+    let mut variants = fleet.variants();
+    for digest in fleet.lost() {
+        if !is_stored(store, digest, &variants)? {
+            needed.remove(digest);
+            variants.remove(digest);
+        }
+    }
+    for digest in variants {
         if let Some(list) = store.get(&digest)? {
             let corrupt = |_| StoreError::Mismatch { digest };
             needed.extend(Variant::decode(&list).map_err(corrupt)?.objects);
@@ -118,18 +125,34 @@ pub(crate) fn is_complete(store: &Store, variant: &Digest) -> Result<bool, Store
     Ok(store.missing(list.objects)?.is_empty())
 }
 
-/// Referenced variants that are incomplete, and variable tables that are missing.
+fn is_stored(store: &Store, digest: &Digest, variants: &BTreeSet<Digest>) -> Result<bool, StoreError> {
+    if variants.contains(digest) { is_complete(store, digest) } else { store.has(digest) }
+}
+
+/// The variants of clusters and releases that are incomplete, and their tables and lists that are missing.
 pub(crate) fn lost(fleet: &Fleet, store: &Store) -> Result<BTreeSet<Digest>, StoreError> {
-    let mut lost: BTreeSet<Digest> = store
-        .missing(fleet.pairs().iter().map(|pair| pair.variables).chain(fleet.delivery().revision_variables()))?
-        .into_iter()
-        .collect();
-    for variant in fleet.variants() {
-        if !is_complete(store, &variant)? {
-            lost.insert(variant);
+    let (variants, mut lost) = (fleet.variants(), BTreeSet::new());
+    for digest in &fleet.delivery().referenced() | &variants {
+        if !is_stored(store, &digest, &variants)? {
+            lost.insert(digest);
         }
     }
     Ok(lost)
+}
+
+/// The lost bodies that are in the store again, or that nothing references any more.
+pub(crate) fn found(fleet: &Fleet, store: &Store) -> Result<BTreeSet<Digest>, StoreError> {
+    let mut found = BTreeSet::new();
+    if fleet.lost().is_empty() {
+        return Ok(found);
+    }
+    let (referenced, variants) = (fleet.referenced(), fleet.variants());
+    for digest in fleet.lost() {
+        if !referenced.contains(digest) || is_stored(store, digest, &variants)? {
+            found.insert(*digest);
+        }
+    }
+    Ok(found)
 }
 
 #[cfg(test)]
@@ -137,8 +160,10 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
     use hub_core::state::command::{Command, Entry};
+    use hub_delivery::facts::Recounted;
+    use hub_desired::goal::Pair;
     use hub_store::{Kind, SealingKey};
-    use proto_model::Object;
+    use proto_model::{Object, Variables};
     use serde_json::json;
 
     use super::*;
@@ -176,5 +201,27 @@ mod tests {
         );
         assert_eq!(collect(&fleet, &bodies, &mut unreferenced, start + 3 * grace).unwrap(), 1);
         assert!(bodies.store().missing([object.digest, list]).unwrap().is_empty());
+    }
+
+    #[test]
+    fn nothing_waits_for_a_lost_variant_and_it_is_kept_once_it_is_back() {
+        let temp = tempfile::tempdir().unwrap();
+        let store = Store::open(temp.path(), SealingKey::create(&temp.path().join("key")).unwrap()).unwrap();
+        let variant = Variant::default().encode();
+        let run = Some(Pair { variant: Digest::of(&variant), variables: Variables::default().digest() });
+        let mut delivery = Fleet::new("h").delivery().clone();
+        delivery.resync(
+            0,
+            &[Recounted { bundle: "main/web".into(), run, permit: Default::default(), objects: None }],
+            &[],
+        );
+        let fleet = Fleet::new("h").with_delivery(delivery);
+        let own = BTreeSet::from([Digest::of(&variant)]);
+        assert_eq!(lost(&fleet, &store).unwrap(), own);
+
+        let fleet = fleet.with_lost_bodies(&own);
+        assert!(missing(&fleet, &store).unwrap().is_empty() && found(&fleet, &store).unwrap().is_empty());
+        store.put(&[(Digest::of(&variant), Kind::Variant, &variant)]).unwrap();
+        assert_eq!((needed(&fleet, &store).unwrap(), found(&fleet, &store).unwrap()), (own.clone(), own));
     }
 }

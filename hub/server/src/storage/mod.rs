@@ -11,7 +11,7 @@ pub(crate) mod history;
 mod state;
 pub mod state_machine;
 
-pub(crate) use body_cache::{BodyCache, EncodedPart};
+pub(crate) use body_cache::{BodyCache, EncodedPart, stored_kind};
 pub(crate) use data_dir::DataDir;
 pub(crate) use defects::{Defects, RenderNote};
 pub(crate) use state::State;

@@ -4,15 +4,19 @@
 //!
 //! | step | effect |
 //! |---|---|
-//! | the hub is restored | `header` starts a new epoch, `delivery` marks the goals as stale, and this part pauses the hub |
+//! | the hub is restored | `header` starts a new epoch, `delivery` holds every cluster, and this part pauses the hub |
 //! | a spoke connects | `delivery` adopts its assignments, and `membership` marks it as resynchronized |
-//! | a source is published | its bundles get current goals |
-//! | `drover hub resume` | this part ends the pause, and `delivery` restarts soaks and deadlines |
+//! | a source is published | each of its applications gets a new release |
+//! | `drover hub resume` | this part ends the pause |
 //!
 //! **Invariant:** nothing moves until an operator resumes the hub. After that, a cluster moves only once it has
 //! resynchronized, and a bundle only once its source has been published again, because a stale goal would redeploy old
 //! content.
 
+use std::collections::BTreeSet;
+
+use imbl::OrdSet;
+use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
 use crate::state::Refused;
@@ -34,11 +38,29 @@ pub(super) struct RecoveryState {
     pending: Option<Recovery>,
     /// When the last backup was sent in full.
     backup_unix_millis: Option<u64>,
+    /// The bodies that the state names and no replica has. Backups and new replicas do not wait for them.
+    lost: OrdSet<Digest>,
 }
 
 impl RecoveryState {
     pub(super) fn from_stored(stored: &StoredFleet) -> Self {
-        Self { pending: stored.recovery.clone(), backup_unix_millis: stored.backup_unix_millis }
+        Self {
+            pending: stored.recovery.clone(),
+            backup_unix_millis: stored.backup_unix_millis,
+            lost: stored.lost.clone(),
+        }
+    }
+
+    pub(super) fn lost(&self) -> &OrdSet<Digest> {
+        &self.lost
+    }
+
+    pub(super) fn mark_lost(&mut self, digests: &BTreeSet<Digest>) {
+        self.lost.extend(digests.iter().copied());
+    }
+
+    pub(super) fn unmark_lost(&mut self, digests: &BTreeSet<Digest>) {
+        digests.iter().for_each(|digest| _ = self.lost.remove(digest));
     }
 
     pub(super) fn backup_unix_millis(&self) -> Option<u64> {

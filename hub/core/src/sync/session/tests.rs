@@ -163,7 +163,7 @@ fn recovered_hub_resyncs_first() {
     let (bundle, objects) = ("main/web".to_owned(), BTreeMap::new());
     let recount = Recount { entry: held.entries()[&bundle].clone(), bundle, objects, orphans: false };
     assert_eq!(session.receive(ToHub::Recount(recount.clone())), Some(SessionEvent::ResyncItem(recount.clone())));
-    assert_eq!(session.receive(holding(&held)), Some(SessionEvent::ResyncComplete(None)));
+    assert_eq!(session.receive(holding(&held)), Some(SessionEvent::ResyncComplete(BTreeMap::new())));
     assert_eq!(drain(&mut session), []);
     assert!(!session.is_current() && session.is_resyncing());
     // Once the resync is in the log, this session does not ask again, even without a target.
@@ -361,38 +361,27 @@ fn suspensions_are_sent_with_their_remaining_time() {
 }
 
 #[test]
-fn parked_bundle_keeps_the_entry_of_the_spoke_and_grants_no_content() {
-    let held = target(1, &[("main/web", "v1")]);
-    let mut next = target(2, &[("main/db", "v2"), ("main/new", "v2"), ("main/web", "v2")]);
-    next.parked = ["main/new", "main/web"].map(|name| (name.to_owned(), Vec::new())).into();
-    let (holding, claimed) = next.deliverable(&held.holding, &BTreeMap::new());
-    assert_eq!(holding.root(), target(2, &[("main/db", "v2"), ("main/web", "v1")]).root());
-    assert_eq!(claimed, [digest("v1")].into());
+fn content_that_only_the_spoke_vouches_for_is_never_sent() {
+    let mut claiming = target(2, &[("main/db", "v1"), ("main/web", "v2")]);
+    claiming.claimed.insert(digest("v2"));
+    let mut session = open(None, claiming.clone());
+    let items = drain(&mut session);
+    assert_eq!(Vec::from_iter(head(&items).set.keys()), ["main/db"]);
+    assert_eq!(items[2..], [variant("v1", None), body("a1", None), body("b1", None)]);
+
+    let held = target(1, &[("main/web", "v2")]);
+    let mut session = open(Some(&held), claiming.clone());
+    session.receive(holding(&held));
+    assert_eq!(head(&drain(&mut session)).root, claiming.root(), "a spoke that has it keeps it");
+    session.receive(ToHub::Need { variants: vec![digest("v2")], bodies: vec![digest("a2")] });
+    assert_eq!(drain(&mut session), []);
 }
 
 #[test]
-fn spoke_gets_lost_content_back_in_a_freeze_if_the_hub_knows_that_it_ran_it() {
-    let before = target(1, &[("main/web", "v1")]);
-    let entry = before.entries().remove("main/web").unwrap();
-    let ran =
-        hub_desired::goal::Pair { variant: digest("v1"), variables: entry.assignment().unwrap().variables.digest() };
-    for (known, expected) in [(vec![ran], before.entries()), (Vec::new(), BTreeMap::new())] {
-        let mut frozen = target(2, &[("main/web", "v2")]);
-        frozen.parked = [("main/web".to_owned(), known)].into();
-        let mut session = open(None, frozen);
-        assert_eq!(
-            drain(&mut session),
-            [Item::Welcome { want_holding: true, want_reports: false, want_recount: true }]
-        );
-        let recount =
-            Recount { bundle: "main/web".into(), entry: entry.clone(), objects: BTreeMap::new(), orphans: false };
-        assert!(session.receive(ToHub::Recount(recount)).is_none());
-        session.receive(ToHub::Holding(BTreeMap::new()));
-        let items = drain(&mut session);
-        assert!(
-            matches!(&items[0], Item::Delta(delta) if delta.set == expected && (delta.root == before.root()) != expected.is_empty())
-        );
-        // The variant and its two objects.
-        assert_eq!(items.len(), 1 + 3 * expected.len());
-    }
+fn entry_that_a_spoke_keeps_instead_of_a_claimed_one_grants_no_content() {
+    let held = target(1, &[("main/web", "v1")]);
+    let mut claiming = target(2, &[("main/web", "v2")]);
+    claiming.claimed.insert(digest("v2"));
+    let (holding, claimed) = claiming.deliverable(&held.holding);
+    assert_eq!((holding.root(), claimed), (held.root(), [digest("v1"), digest("v2")].into()));
 }
