@@ -153,7 +153,7 @@ SLOW_TESTS = binary(=saved) and not test(/0$$/) \
   or binary(=git) and test(/^(damage|faults|images|read|remote)::/) \
   or binary(=server) and test(declarations_over_the_total_limit)
 # They call `sample_or_whole`, so both `make test` and `make test-sweeps` run them.
-SWEEP_TESTS = binary(=sim) and test(/many_seeds|seeds_with_freezes|generated_months|incremental_plan|settles_and_stops/) \
+SWEEP_TESTS = binary(=sim) and test(/many_seeds|seeds_with_freezes|generated_months|settles_and_stops/) \
   or binary(=sim) and test(/no_store_starves|an_aborted_release_stays_out/) \
   or binary(=renderers) and test(/^(comparison|plan)::/) or binary(=round_trip) \
   or binary(=fixtures) and test(/logs_replay|a_stopped_fleet/) \

@@ -1,4 +1,4 @@
-//! Limits of the replicated state and the planner.
+//! Limits of the replicated state and the leader.
 
 pub use hub_desired::limits::*;
 
@@ -15,18 +15,8 @@ pub const NODE_COUNT_PAUSE_MILLIS: u64 = 3_600_000;
 pub const JOIN_PAUSE_MILLIS_PER_1000_PAIRS: u64 = 20;
 pub const JOIN_PAUSE_MILLIS_MAX: u64 = 30_000;
 
-pub const MOVES_PER_ENTRY_MAX: usize = 4_096;
-/// Clusters per bundle and log entry that are assigned the last proven release while a newer one rolls out. Each may
-/// have its own variables.
-pub const FALLBACKS_PER_ENTRY_MAX: usize = 128;
-/// Bundles that move in one log entry because they transfer objects to each other.
-pub const MOVES_TOGETHER_MAX: usize = 64;
-/// Observations (changes of sync or health) in one log entry.
-pub const OBSERVATIONS_PER_ENTRY_MAX: usize = 4_096;
-/// Releases of a bundle that are kept.
-pub const RELEASES_KEPT: usize = 20;
-/// Commits whose content a later stage keeps for promotion. Those that a stage runs or would start next always stay.
-pub const CANDIDATES_KEPT: usize = 20;
+/// Reports that the leader takes for one log entry.
+pub const REPORTS_PER_ENTRY_MAX: usize = 4_096;
 /// Heads remembered per source, so that a bundle's status can name the commit that it runs.
 pub const HEADS_KEPT: usize = 50;
 /// Errors remembered for each of those heads.
@@ -42,20 +32,14 @@ pub const AUDIT_KEPT: usize = 1_000;
 /// Operator commands waiting at the leader.
 pub const OPERATOR_QUEUE_MAX: usize = 256;
 
-/// How long a broken cluster that is being rolled back can keep a fix waiting.
-pub const STUCK_ROLLBACK_MILLIS: u64 = 30_000;
 /// The window over which the guard sums deletions.
 pub const GUARD_WINDOW_SECS: u64 = 24 * 3600;
 
 /// How often the leader records elapsed time in the log while a rollout is timing something. A leader change loses at
 /// most this much of a soak.
 pub const CLOCK_CHECKPOINT_SECS: u64 = 30;
-/// Entries of queued commands and reports between two plans. That many record the reports for one full entry of moves.
-pub const BACKLOG_ENTRIES_PER_PLAN: u32 = 16;
 /// Rollout timers stop once the leader has been unable to empty its queue of commands and reports for this long.
 pub const BACKLOG_SECS_MAX: u64 = 5;
-/// How often the leader looks for rollouts that wait in a cycle. It supersedes one that it finds twice in a row.
-pub const DEADLOCK_CHECK_SECS: u64 = 60;
 /// Time without contact after which a cluster counts as silent.
 pub const SILENCE_GRACE_SECS: u64 = 60;
 /// If more than this percentage of clusters goes silent within one grace period, the hub assumes that the fault is its

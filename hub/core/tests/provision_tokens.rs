@@ -42,6 +42,7 @@ impl Hub {
         let request = self.fleet.revision().to_string();
         self.apply(Command::Operator(OperatorRequest {
             groups: Vec::new(),
+            answer: None,
             request,
             actor: "ann".into(),
             reason: String::new(),

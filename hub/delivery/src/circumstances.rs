@@ -9,7 +9,7 @@ use proto_model::ansible::Backend;
 use proto_model::suspend::CLUSTER;
 
 /// Plan again when any of it changes.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Circumstances {
     /// Fleet time, which stops while the hub cannot judge anything.
     pub now_secs: Secs,
@@ -22,7 +22,11 @@ pub struct Circumstances {
     pub awaits_resume: bool,
     /// Declared and joined, and neither observing nor leaving.
     pub managed: Clusters,
-    /// Connected and, after a restore, [resynchronized](crate::Delivery::resync).
+    /// Their spokes run with `--observe`.
+    pub observing: Clusters,
+    /// Has a stream and, after a restore, has reported what it runs. Only these get entries.
+    pub connected: Clusters,
+    /// Connected, or disconnected so briefly that its wave still waits for it.
     pub online: Clusters,
     /// `drover cluster remove` takes all bundles from these.
     pub leaving: Clusters,
@@ -45,7 +49,7 @@ pub struct Circumstances {
 }
 
 /// The time in which the deletion guard adds up deletions, in hours since 1970.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GuardWindow {
     /// The last hour that no longer counts.
     pub after: u64,
@@ -54,26 +58,31 @@ pub struct GuardWindow {
 }
 
 impl Circumstances {
-    pub(crate) fn suspended(&self, bundle: &str) -> Clusters {
+    #[must_use]
+    pub fn suspended(&self, bundle: &str) -> Clusters {
         [bundle, CLUSTER].into_iter().filter_map(|scope| self.suspended.get(scope)).union()
     }
 
-    pub(crate) fn frozen(&self, bundle: &str) -> Clusters {
+    #[must_use]
+    pub fn frozen(&self, bundle: &str) -> Clusters {
         self.freezes.iter().filter(|(_, exempt)| !exempt.contains(bundle)).map(|(clusters, _)| clusters).union()
     }
 
     /// Those of the clusters whose spoke is of another kind, or too old.
-    pub(crate) fn unable(&self, backend: Backend, apply_rules: u32, among: &Clusters) -> Clusters {
+    #[must_use]
+    pub fn unable(&self, backend: Backend, apply_rules: u32, among: &Clusters) -> Clusters {
         let other_kind = if backend == Backend::Ansible { among - &self.hosts } else { among & &self.hosts };
         other_kind | (self.apply_rules.select(|supported| *supported < apply_rules) & among)
     }
 
     /// The generation of the cluster's next delta.
-    pub(crate) fn next_generation(&self, cluster: Cluster) -> u64 {
+    #[must_use]
+    pub fn next_generation(&self, cluster: Cluster) -> u64 {
         self.generations.get(&cluster).copied().unwrap_or(0) + 1
     }
 
-    pub(crate) fn permits(&self, source: &str, policy: &RolloutPolicySpec) -> bool {
+    #[must_use]
+    pub fn permits(&self, source: &str, policy: &RolloutPolicySpec) -> bool {
         let is_like = |permitted: &RolloutPolicySpec| policy.has_same_approvals(permitted);
         self.permitted_policies.get(source).is_none_or(|all| all.iter().any(is_like))
     }

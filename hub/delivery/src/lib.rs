@@ -26,6 +26,8 @@
 //! | `moves` | Rule 9 and the deletion guard: what a move does to each object |
 //! | `plan` | One round of decisions |
 //! | `commands`, `approvals` | Operators' commands, and whose approval counts |
+//! | `observers`, `strays` | Spokes that only compare; what a restored cluster has beyond its entries |
+//! | `journal` | The numbers, times and endings of rollouts, for people |
 //! | `clusters`, `queries` | Replaced and removed clusters; what spokes and people are told |
 //!
 //! A *place* is a cluster in one stage of an application; see [`hub_releases::facts::places`].
@@ -38,23 +40,27 @@ mod commands;
 mod content;
 pub mod facts;
 mod import;
+mod journal;
 mod library;
 mod metric_gates;
 mod moves;
+mod observers;
 mod placement;
 mod plan;
 mod prepull;
+mod progress;
 mod publish;
 mod queries;
 mod reports;
+mod strays;
 
 pub use circumstances::{Circumstances, GuardWindow};
-pub use commands::{Done, HeldDeletion, Refusal, Verb};
-pub use content::Backfill;
+pub use commands::*;
+pub use content::*;
 pub use facts::{Delivery, Row};
-pub use library::{Bodies, Cache, Library};
-pub use metric_gates::GatedWave;
-pub use moves::Doubt;
+pub use library::{Bodies, BodyKind, Cache, Library, Loaded, Made};
+pub use metric_gates::*;
+pub use moves::*;
 pub use plan::Plan;
-pub use prepull::Prepull;
-pub use publish::{Defect, Head};
+pub use prepull::*;
+pub use publish::*;

@@ -16,6 +16,10 @@ use crate::facts::{NO_VARIABLES, is_content};
 pub trait Bodies {
     /// `None` while it is missing. Nothing moves to or from such content.
     fn body(&self, digest: &Digest) -> Option<Arc<[u8]>>;
+
+    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
+        Variables::decode(&self.body(digest)?).ok().map(Arc::new)
+    }
 }
 
 impl Bodies for BTreeMap<Digest, Arc<[u8]>> {
@@ -24,19 +28,33 @@ impl Bodies for BTreeMap<Digest, Arc<[u8]>> {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BodyKind {
+    Variant,
+    Variables,
+    Identities,
+    Defects,
+}
+
+/// The bodies that decisions have made.
+pub type Made = BTreeMap<Digest, (BodyKind, Arc<[u8]>)>;
+
+/// From one variant to another, or to none.
+type Transition = (Digest, Option<Digest>);
+
 /// Lives as long as its leader.
 #[derive(Debug, Default)]
 pub struct Cache {
     variants: RefCell<BTreeMap<Digest, Arc<Loaded>>>,
-    removals: RefCell<BTreeMap<(Digest, Option<Digest>), Arc<Removals>>>,
+    removals: RefCell<BTreeMap<Transition, Arc<Removals>>>,
     fields: RefCell<BTreeMap<Digest, Arc<[Cell]>>>,
-    made: RefCell<BTreeMap<Digest, Arc<[u8]>>>,
+    made: RefCell<Made>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Loaded {
-    pub(crate) variant: Variant,
-    pub(crate) meta: VariantMeta,
+pub struct Loaded {
+    pub variant: Variant,
+    pub meta: VariantMeta,
     /// `None` if they depend on variables.
     identities: Option<Arc<Identities>>,
 }
@@ -49,7 +67,7 @@ pub struct Library<'a> {
 
 impl Cache {
     /// The bodies that decisions have made. Store them before the rows that name them.
-    pub fn take_made(&mut self) -> BTreeMap<Digest, Arc<[u8]>> {
+    pub fn take_made(&mut self) -> Made {
         self.made.take()
     }
 
@@ -62,14 +80,15 @@ impl Cache {
 }
 
 impl Library<'_> {
-    pub(crate) fn body(self, digest: &Digest) -> Option<Arc<[u8]>> {
-        self.bodies.body(digest).or_else(|| self.cache.made.borrow().get(digest).cloned())
+    #[must_use]
+    pub fn body(self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bodies.body(digest).or_else(|| self.cache.made.borrow().get(digest).map(|(_, body)| Arc::clone(body)))
     }
 
-    pub(crate) fn add(self, body: Vec<u8>) -> Digest {
+    pub fn add(self, kind: BodyKind, body: Vec<u8>) -> Digest {
         let digest = Digest::of(&body);
         if self.bodies.body(&digest).is_none() {
-            self.cache.made.borrow_mut().insert(digest, body.into());
+            self.cache.made.borrow_mut().insert(digest, (kind, body.into()));
         }
         digest
     }
@@ -87,7 +106,8 @@ impl Library<'_> {
         Some(fields)
     }
 
-    pub(crate) fn variables(self, digest: &Digest) -> Option<Variables> {
+    #[must_use]
+    pub fn variables(self, digest: &Digest) -> Option<Variables> {
         if *digest == *NO_VARIABLES {
             return Some(Variables::default());
         }
@@ -95,7 +115,8 @@ impl Library<'_> {
     }
 
     /// `None` also for a variant that stands for a withheld or pending goal.
-    pub(crate) fn variant(self, digest: &Digest) -> Option<Arc<Loaded>> {
+    #[must_use]
+    pub fn variant(self, digest: &Digest) -> Option<Arc<Loaded>> {
         if let Some(loaded) = self.cache.variants.borrow().get(digest) {
             return Some(Arc::clone(loaded));
         }
@@ -112,7 +133,8 @@ impl Library<'_> {
     }
 
     /// The objects that a pair deploys.
-    pub(crate) fn identities(self, pair: Pair) -> Option<Arc<Identities>> {
+    #[must_use]
+    pub fn identities(self, pair: Pair) -> Option<Arc<Identities>> {
         let loaded = self.variant(&pair.variant)?;
         match &loaded.identities {
             Some(identities) => Some(Arc::clone(identities)),

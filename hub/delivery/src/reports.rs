@@ -11,6 +11,12 @@ use proto_model::{Health, Identity, ProblemReason, Report, Sync};
 use crate::circumstances::Circumstances;
 use crate::facts::{BundleId, Delivery, Status};
 
+/// What a report adds to the facts.
+enum News {
+    Removed,
+    Status { statuses: Vec<Status>, has_worked: bool },
+}
+
 /// The places of one version, by what their bundles report. A place can be in several sets.
 #[derive(Default)]
 struct Findings {
@@ -31,12 +37,37 @@ struct Findings {
 impl Delivery {
     /// Ignores a report that is about an earlier entry.
     pub fn report(&mut self, cluster: Cluster, report: &Report) {
-        let Some(&id) = self.names.get(&report.bundle) else { return };
-        let Some(entries) = self.bundles[&id].entries.get(&report.bundle) else { return };
+        let Some((id, news)) = self.news(cluster, report) else { return };
+        let bundle = self.bundle_mut(id);
+        let News::Status { statuses, has_worked } = news else { return bundle.forget_entry(&report.bundle, cluster) };
+        let entries = &mut bundle.entries[&report.bundle];
+        let has_new_hook = report.release.has_unreverted_hook && entries.has(cluster, Status::Fresh);
+        entries.set_reported(cluster, &statuses);
+        if has_worked {
+            entries.status.put(&Status::Fresh, cluster, false);
+        }
+        if let Some(home) = bundle.spec.home.filter(|_| has_new_hook) {
+            let app = &mut self.rules.applications[home.app];
+            reports::hook(app, &places::within(app.deployments.stage.get(&home.stage), &[cluster].into()));
+        }
+    }
+
+    /// Whether [`Self::report`] would change a fact.
+    #[must_use]
+    pub fn is_news(&self, cluster: Cluster, report: &Report) -> bool {
+        self.news(cluster, report).is_some()
+    }
+
+    fn news(&self, cluster: Cluster, report: &Report) -> Option<(BundleId, News)> {
+        let id = *self.names.get(&report.bundle)?;
+        let entries = self.bundles[&id].entries.get(&report.bundle)?;
         let pair = entries.pair(cluster);
         let is_current = entries.generations.get(&cluster).is_some_and(|generation| report.generation >= *generation);
         if !is_current || pair.is_some_and(|pair| !report.is_about(pair.variant, pair.variables)) {
-            return;
+            return None;
+        }
+        if report.variant.is_none() && report.objects == 0 {
+            return Some((id, News::Removed));
         }
         // Rule 9: the former owner does not wait. Its permit stays, because the spoke has not finished with those objects.
         let report = &match self.awaits_new_owners(id, report) {
@@ -46,20 +77,13 @@ impl Delivery {
             }
             false => Cow::Borrowed(report),
         };
-        let has_new_hook = report.release.has_unreverted_hook && entries.has(cluster, Status::Fresh);
-        let bundle = self.bundle_mut(id);
-        if report.variant.is_none() {
-            return bundle.forget_entry(&report.bundle, cluster);
-        }
-        let entries = &mut bundle.entries[&report.bundle];
-        entries.set_reported(cluster, &statuses(report));
-        if report.is_passing() || report.release.verdict == Some(Reported::NoEvidence) {
-            entries.status.put(&Status::Fresh, cluster, false);
-        }
-        if let Some(home) = bundle.spec.home.filter(|_| has_new_hook) {
-            let app = &mut self.rules.applications[home.app];
-            reports::hook(app, &places::within(app.deployments.stage.get(&home.stage), &[cluster].into()));
-        }
+        let mut statuses = statuses(report);
+        statuses.sort_unstable();
+        let has_worked = report.is_passing() || report.release.verdict == Some(Reported::NoEvidence);
+        let stored = entries.status.iter().filter(|(status, all)| **status > Status::Fresh && all.contains(cluster));
+        let is_new =
+            !stored.map(|(status, _)| status).eq(&statuses) || has_worked && entries.has(cluster, Status::Fresh);
+        is_new.then_some((id, News::Status { statuses, has_worked }))
     }
 
     /// Returns when the next deadline ends.
@@ -176,6 +200,8 @@ fn statuses(report: &Report) -> Vec<Status> {
         (Status::KeptObjects, report.release.has_kept_objects),
         (Status::PostponedDeletions, report.release.has_postponed_deletions),
         (Status::UnrevertedHook, report.release.has_unreverted_hook),
+        (Status::Noted, !report.release.notes.is_empty()),
+        (Status::IdleImages, !report.release.idle_images.is_empty()),
     ];
     let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(status, _)| status);
     flags.chain([Status::Sync(report.sync), Status::Health(report.health), Status::Verdict(verdict)]).collect()

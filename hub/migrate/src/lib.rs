@@ -13,6 +13,7 @@ mod limits;
 pub mod old_text;
 mod state;
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 
 use hub_core::history::Record;
@@ -85,6 +86,7 @@ impl OldFleet {
     pub fn delivery(&self) -> Delivery {
         let mut last = self.0.clone();
         last.raise_to_last_level();
+        last.decode_failures();
         facts::convert(&last)
     }
 
@@ -93,7 +95,10 @@ impl OldFleet {
         let mut last = self.0.clone();
         last.raise_to_last_level();
         last.decode_failures();
-        transcode(&last.without_level())
+        let mut fields: BTreeMap<String, ciborium::Value> = transcode(&last.without_bundles())?;
+        fields.retain(|name, _| !["bundles", "pairs", "staged"].contains(&name.as_str()));
+        let lost = last.delivery().lost().keys().flat_map(|pair| [pair.variant, pair.variables]).collect();
+        Ok(transcode::<Fleet>(&fields)?.with_lost_bodies(&lost).with_converted(facts::convert(&last)))
     }
 }
 

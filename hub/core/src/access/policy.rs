@@ -4,7 +4,6 @@ use super::rights::{Principal, Rights};
 use super::scope::Visible;
 use super::{Role, Subject};
 use crate::state::Fleet;
-use crate::state::rollout::State;
 
 /// The operation that a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,16 +163,13 @@ impl Action<'_> {
         let unless = |is_covered: bool, needed: String| (!is_covered).then_some(needed);
         let rollout =
             |bundle, release| unless(granted.has_rollout(fleet, bundle, release), format!("all clusters of {bundle}"));
-        let is_running = |bundle: &str| {
-            let rollout = fleet.bundles().get(bundle).and_then(|bundle| bundle.rollout.as_ref());
-            rollout.is_some_and(|rollout| rollout.state == State::Running)
-        };
+
         match self {
             Self::Identify | Self::Read | Self::ReadAnyLog | Self::Plan | Self::SuspendSelected => None,
             Self::RefreshSource { source } => unless(granted.has_source(source), format!("source {source}")),
             Self::Freeze | Self::ReadFleet | Self::ManageHub => Some("the whole fleet".into()),
             // That overrides the "hub impaired" check for the rollouts of all bundles.
-            Self::ResumeRollout { bundle } if is_running(bundle) => {
+            Self::ResumeRollout { bundle } if fleet.is_running(bundle) => {
                 Some("the whole fleet to resume a rollout that is already running".into())
             }
             Self::Steer { bundle } | Self::ResumeRollout { bundle } => rollout(bundle, None),

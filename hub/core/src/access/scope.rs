@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use hub_delivery::facts::Bundle;
 use hub_desired::source::selector::Selector;
 use proto_model::protocol_text::WAITS_FOR_BUNDLE;
 use roaring::RoaringBitmap;
 
-use crate::state::{Bundle, Fleet, stored_text};
+use crate::state::{Fleet, stored_text};
 
 /// Sources and a cluster selector for each area; `None` means all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,14 +123,11 @@ impl Visible {
         if self.has_whole_source(name) {
             return Coverage::Full;
         }
-        let Some(bundle) = fleet.bundles().get(name).filter(|_| self.has_source(name)) else { return Coverage::None };
+        let Some(bundle) = fleet.bundle(name).filter(|_| self.has_source(name)) else { return Coverage::None };
         let (covered, affected) = (self.clusters_of(name), clusters(bundle));
-        let failed = bundle.past.rollouts().iter().flat_map(|record| &record.failed);
-        let failed = failed.filter_map(|failed| Some(fleet.clusters().get(&failed.0)?.number));
-        let mut failed = failed.chain(bundle.rollout.iter().flat_map(|rollout| &rollout.failed.0));
         if affected.is_disjoint(&covered) {
             Coverage::None
-        } else if affected.is_subset(&covered) && failed.all(|number| covered.contains(number)) {
+        } else if affected.is_subset(&covered) && released_to(fleet, bundle).is_subset(&covered) {
             Coverage::Full
         } else {
             Coverage::Part(covered)
@@ -143,7 +141,7 @@ impl Visible {
     pub fn mask(&self, fleet: &Fleet, text: &str) -> String {
         let (mut masked, mut is_in_labels) = (String::with_capacity(text.len()), false);
         for (word, rest) in words(text) {
-            let is_hidden = word.contains('/') && fleet.bundles().contains_key(word) && !self.has_source(word)
+            let is_hidden = word.contains('/') && fleet.bundle(word).is_some() && !self.has_source(word)
                 || is_in_labels && fleet.clusters().contains_key(word) && !self.has_cluster(fleet, word);
             let word = if is_hidden && !masked.ends_with(WAITS_FOR_BUNDLE) { HIDDEN } else { word };
             masked.extend([word, rest]);
@@ -161,16 +159,23 @@ impl Visible {
         words(text).flat_map(|(word, rest)| [if is_hidden(word) { HIDDEN } else { word }, rest]).collect()
     }
 
-    /// Whether an action on the bundle's rollout stays within the scope. `release` is the target of a rollback.
+    /// Whether an action on the bundle's rollout stays within the scope. It acts on all bundles of the application's
+    /// stage. `release` is the target of a rollback.
     #[must_use]
     pub fn has_rollout(&self, fleet: &Fleet, name: &str, release: Option<&str>) -> bool {
         let is_covered = |bundle: &Bundle| {
-            let mut affected = affected_clusters(bundle);
-            affected |= release.map(|_| bundle.rollback_clusters()).unwrap_or_default();
+            let mut affected = RoaringBitmap::new();
+            let fellows = fleet.bundles().map(|(_, other)| other);
+            for member in
+                fellows.filter(|other| other.spec.home.is_some() && other.spec.home == bundle.spec.home).chain([bundle])
+            {
+                affected |= affected_clusters(member);
+                affected |= release.map(|_| released_to(fleet, member)).unwrap_or_default();
+            }
             let outside = &affected - self.clusters_of(name);
             !affected.is_empty() && outside.iter().all(|number| !fleet.names().contains_key(&number))
         };
-        self.has_whole_source(name) || fleet.bundles().get(name).is_some_and(|bundle| is_covered(bundle))
+        self.has_whole_source(name) || fleet.bundle(name).is_some_and(is_covered)
     }
 
     #[must_use]
@@ -185,7 +190,7 @@ impl Visible {
 
     /// The full names of the bundles that are covered at least in part.
     pub fn bundle_names<'f>(&self, fleet: &'f Fleet) -> impl Iterator<Item = &'f str> {
-        fleet.bundles().keys().map(String::as_str).filter(move |name| self.has_bundle(fleet, name))
+        fleet.bundles().map(|(name, _)| name).filter(move |name| self.has_bundle(fleet, name))
     }
 }
 
@@ -206,12 +211,16 @@ fn includes<'a>(mut areas: impl Iterator<Item = &'a Area>, fleet: &Fleet, cluste
     areas.any(|area| !area.has_selector || number.is_some_and(|number| area.clusters.contains(number)))
 }
 
-/// The clusters that have the bundle, are removing it, or will get it from the current or the queued goal or by promotion.
+/// The clusters that have the bundle, are removing it, or will get it.
 fn affected_clusters(bundle: &Bundle) -> RoaringBitmap {
-    let queued = bundle.goals.queued().iter().map(|queued| &queued.goal);
-    let sets = [bundle.goal(), bundle.assigned()]
-        .into_iter()
-        .chain(queued)
-        .chain(bundle.goals.promoted_from().map(|_| bundle.goals.latest_goal()));
-    sets.fold(bundle.assignments.removing().0.clone(), |all, set| all | set.keys().copied().collect::<RoaringBitmap>())
+    let removing = bundle.with_status(hub_delivery::facts::Status::Removing);
+    bundle.wanted.clusters() | bundle.assigned() | removing
+}
+
+/// The clusters of the fleet that any stored release of the bundle has, so that a rollback or a record can concern them.
+fn released_to(fleet: &Fleet, bundle: &Bundle) -> RoaringBitmap {
+    let places = bundle.goals.values().fold(RoaringBitmap::new(), |all, goal| all | goal.clusters());
+    let stage =
+        bundle.spec.home.map(|home| fleet.delivery().rules.applications[home.app].deployments.stage.get(&home.stage));
+    hub_releases::facts::places::clusters_of(&(places & stage.cloned().unwrap_or_default()))
 }

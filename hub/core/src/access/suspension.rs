@@ -61,7 +61,7 @@ impl SuspensionQuery<'_> {
                 targets.still_suspended += usize::from(stays);
                 fleet.holds().has_suspension(name, self.bundle)
             } else {
-                self.bundle.is_none_or(|bundle| fleet.delivery().can_suspend(cluster.number, bundle))
+                self.bundle.is_none_or(|bundle| fleet.can_suspend(cluster.number, bundle))
             };
             if applies && is_in(&allowed) {
                 targets.names.push(name.clone());
@@ -81,7 +81,7 @@ impl SuspensionQuery<'_> {
     /// Whether another suspension at the hub overlaps the one that ends.
     fn stays_suspended(&self, fleet: &Fleet, visible: Option<&Visible>, cluster: &str, number: u32) -> bool {
         if let Some(bundle) = self.bundle {
-            return fleet.holds().has_suspension(cluster, None) && fleet.delivery().can_suspend(number, bundle);
+            return fleet.holds().has_suspension(cluster, None) && fleet.can_suspend(number, bundle);
         }
         let mut scopes = fleet.suspensions().get(cluster).into_iter().flat_map(|all| all.keys());
         scopes.any(|scope| scope != CLUSTER && visible.is_none_or(|one| one.has_deployment(fleet, cluster, scope)))

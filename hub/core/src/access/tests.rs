@@ -12,8 +12,8 @@ use hub_desired::source::tree::{File, Mode, Snapshot};
 use proto_model::Digest;
 
 use super::*;
+use crate::state::Refused;
 use crate::state::command::{AccessAction, Entry, OperatorAction, OperatorRequest};
-use crate::state::{Bundle, Refused};
 
 fn document(name: &str, role: &str, scope: &str) -> String {
     format!(
@@ -40,9 +40,11 @@ fn fleet(bindings: &str) -> Fleet {
     apply(&mut fleet, 0, vec![declare]).unwrap();
     for (name, clusters) in [("a/eu", &[0_u32][..]), ("a/us", &[1]), ("a/both", &[0, 1]), ("b/eu", &[0])] {
         let pair = Pair { variant: Digest::default(), variables: Digest::default() };
-        let pair = fleet.edit_for_test().pairs.intern(pair);
-        let goal = clusters.iter().map(|number| (*number, pair)).collect();
-        fleet.edit_for_test().bundles.insert(name.into(), Arc::new(Bundle::new().with_goal(goal)));
+        let mut delivery = fleet.delivery().clone();
+        let id = delivery.add_bundle(name);
+        delivery.bundle_mut(id).wanted.set(&clusters.iter().collect(), Some(pair));
+        Arc::make_mut(&mut delivery.bundle_mut(id).spec).is_declared = true;
+        fleet = fleet.with_delivery(delivery);
     }
     let parsed = parse(bindings, None, None);
     assert_eq!(parsed.defects, []);
@@ -57,6 +59,7 @@ fn principal(kind: SubjectKind, issued_unix_millis: u64) -> Principal {
         matched: Vec::new(),
         subject,
         groups: Vec::new(),
+        answer: None,
         role: None,
         credential: None,
         issued_unix_millis,
@@ -127,7 +130,10 @@ fn roles_and_areas_of_different_bindings_do_not_mix() {
         assert_eq!(decide(&fleet, action), "forbidden", "{action:?}");
     }
     // The bundle is still being removed from a cluster outside the scope.
-    Arc::make_mut(fleet.edit_for_test().bundles.get_mut("a/eu").unwrap()).edit_for_test().removing.0.insert(1);
+    let mut delivery = fleet.delivery().clone();
+    let entries = delivery.bundle_mut(delivery.names["a/eu"]).entries.entry("a/eu".into()).or_default();
+    entries.status.put(&hub_delivery::facts::Status::Removing, 1, true);
+    fleet = fleet.with_delivery(delivery);
     assert_eq!(steer(&fleet)[0], "forbidden");
 }
 
@@ -146,6 +152,7 @@ fn scopes_add_up_but_never_to_the_whole_fleet() {
 fn revocation_covers_what_was_issued_until_then() {
     let revoke = Command::Operator(OperatorRequest {
         groups: Vec::new(),
+        answer: None,
         request: "r".into(),
         actor: "admin".into(),
         reason: String::new(),

@@ -82,15 +82,6 @@ fn corrected_phase(freeze: &Freeze, now_unix_millis: u64) -> Option<FreezePhase>
     }
 }
 
-/// Call it when the planner has no moves.
-pub(super) fn unpark(fleet: &Fleet) -> Option<Command> {
-    fleet
-        .bundles()
-        .values()
-        .any(|bundle| bundle.assignments.frozen().has_leftovers())
-        .then_some(Command::Freeze(FreezeCommand::Unpark))
-}
-
 /// The phase always ends after the given time.
 #[must_use]
 pub fn phase_at(spec: &FreezeSpec, unix_millis: u64) -> FreezePhase {

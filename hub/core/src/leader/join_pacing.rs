@@ -1,8 +1,7 @@
 //! Spaces out the publishes for clusters that join, so that many clusters joining at once share few of them.
 //!
-//! Such a publish computes only the new goals, but every replica digests each changed bundle's whole goal. The pause
-//! therefore grows with the number of all goals. A commit, a removal or a change of labels never waits for it.
-//! [Backfills](crate::state::backfill) have the same cost, and pause alike.
+//! Such a publish computes only the new goals, but makes a release of each application that it changes. The pause therefore
+//! grows with the number of all goals. A commit, a removal or a change of labels never waits for it. Backfills pause alike.
 
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use crate::state::Fleet;
 /// The time from one publish for new clusters until the next may start.
 #[must_use]
 pub fn pause(fleet: &Fleet) -> Duration {
-    pause_for(fleet.bundles().values().map(|bundle| bundle.goal().len() as u64).sum())
+    pause_for(fleet.bundles().map(|(_, bundle)| bundle.wanted.clusters().len()).sum())
 }
 
 fn pause_for(pairs: u64) -> Duration {

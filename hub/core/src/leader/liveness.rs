@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
 
+use crate::inputs::Connectivity;
 use crate::limits;
-use crate::planner::Connectivity;
 
 const GRACE_MILLIS: u64 = limits::SILENCE_GRACE_SECS * 1_000;
 

@@ -1,7 +1,7 @@
 //! The leader's unreplicated state, which is discarded when leadership ends.
 
 pub mod callers;
-mod deadlocks;
+
 pub mod freezes;
 pub mod join_pacing;
 pub mod liveness;

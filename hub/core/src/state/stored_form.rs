@@ -5,18 +5,17 @@
 
 use std::sync::Arc;
 
-use hub_desired::goal::Pair;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 use proto_model::Digest;
 use proto_model::live_fields::FieldDefinitions;
 use proto_model::stored::is_default;
 use serde::{Deserialize, Serialize};
 
+use crate::state::delivery::DeliveryStore;
 use crate::state::notifications::Notifications;
 use crate::state::{
-    Access, Audit, Bundle, CaRotation, Cluster, Freeze, Interner, Recovery, ReplicaToken, Request, Source, Staged,
-    Suspensions, TokenState,
+    Access, Audit, CaRotation, Cluster, Freeze, Recovery, ReplicaToken, Request, Source, Suspensions, TokenState,
 };
 
 #[derive(Serialize, Deserialize)]
@@ -36,10 +35,10 @@ pub struct StoredFleet {
     pub names: OrdMap<u32, String>,
     pub next_number: u32,
     pub next_incarnation: u64,
-    pub bundles: OrdMap<String, Arc<Bundle>>,
-    pub pairs: Interner,
+    #[serde(default)]
+    pub delivery: DeliveryStore,
     pub renderings: OrdMap<Digest, Digest>,
-    pub staged: Option<Staged>,
+
     pub tokens: OrdMap<String, TokenState>,
     pub requests: OrdMap<String, Request>,
     pub audit: Vector<Audit>,
@@ -49,8 +48,8 @@ pub struct StoredFleet {
     pub replica_tokens: OrdMap<String, ReplicaToken>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Recovery>,
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    pub lost: OrdMap<Pair, Option<Digest>>,
+    #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
+    pub lost: OrdSet<Digest>,
     #[serde(default, skip_serializing_if = "Notifications::is_unused")]
     pub notifications: Notifications,
     #[serde(default, skip_serializing_if = "Access::is_empty")]
@@ -87,17 +86,16 @@ impl StoredFleet {
             names: OrdMap::new(),
             next_number: 0,
             next_incarnation: 1,
-            bundles: OrdMap::new(),
-            pairs: Interner::default(),
+            delivery: DeliveryStore::default(),
             renderings: OrdMap::new(),
-            staged: None,
+
             tokens: OrdMap::new(),
             requests: OrdMap::new(),
             audit: Vector::new(),
             suspensions: OrdMap::new(),
             replica_tokens: OrdMap::new(),
             recovery: None,
-            lost: OrdMap::new(),
+            lost: OrdSet::new(),
             freezes: OrdMap::new(),
             live_fields: OrdMap::new(),
             permitted_policies: OrdMap::new(),

@@ -50,6 +50,20 @@ impl Delivery {
         Some(&self.bundles[self.names.get(name)?])
     }
 
+    /// The bundles that are in Git or in a cluster, in the order of their current names.
+    pub fn by_name(&self) -> impl Iterator<Item = (&str, &Bundle)> + Clone {
+        let all = self.names.iter().map(|(name, id)| (name.as_str(), &*self.bundles[id]));
+        all.filter(|(name, bundle)| {
+            bundle.spec.name == *name && (bundle.spec.is_declared || !bundle.entries.is_empty())
+        })
+    }
+
+    /// The names under which the cluster runs a bundle, or is removing it.
+    pub fn names_in(&self, cluster: hub_releases::facts::Cluster) -> impl Iterator<Item = &str> {
+        let all = self.bundles.values().flat_map(|bundle| &bundle.entries);
+        all.filter(move |(_, entries)| entries.generations.contains_key(&cluster)).map(|(name, _)| name.as_str())
+    }
+
     /// The bundles of an application, in all its stages.
     pub fn members(&self, app: AppId) -> impl Iterator<Item = (BundleId, &Bundle)> + Clone {
         self.records[&app].members.iter().map(|id| (*id, &*self.bundles[id]))

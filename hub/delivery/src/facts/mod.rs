@@ -2,17 +2,18 @@
 //!
 //! Copies of a [`Delivery`] share whatever neither has changed.
 
+mod actor;
 mod bundle;
 mod delivery;
 mod entries;
+pub mod journal;
 mod pairs;
 mod record;
 mod rows;
 
-pub use bundle::{Bundle, BundleId, Home, Pull, Spec};
+pub use bundle::*;
 pub use delivery::{Counters, Delivery, Source};
-pub use entries::{Entries, Status};
-pub(crate) use pairs::{NO_VARIABLES, is_content};
-pub use pairs::{Pairs, unrendered};
-pub use record::{Act, Actor, Approval, Decision, Notes, Record, wave_of};
+pub use entries::*;
+pub use pairs::*;
+pub use record::*;
 pub use rows::Row;

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::bundle::{Bundle, BundleId, Pull, Spec};
 use super::delivery::{Counters, Delivery, Source};
 use super::entries::{Entries, Status};
+use super::journal;
 use super::pairs::Pairs;
 use super::record::{Notes, Record};
 
@@ -39,6 +40,7 @@ pub enum RecordRow {
     Waves(Vec<WaveGroup>),
     Starting(Stopwatch),
     Releases(Edits<Number, Arc<Notes>>),
+    Rollouts(Edits<journal::Key, Arc<journal::Rollout>>),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -51,6 +53,7 @@ pub enum BundleRow {
     Unassigned(Column<()>),
     Approved(Column<ContentId>),
     Pulls(Column<(ContentId, Pull)>),
+    PullProgress(Edits<Cluster, (ContentId, proto_model::prepull::Progress)>),
     Deleted(Column<(u64, u64)>),
     Emptied(Column<u64>),
     TakenOver(Edits<Identity, BundleId>),
@@ -61,6 +64,7 @@ pub enum EntriesRow {
     Released(PairsRow),
     Fitted(Edits<Cluster, Digest>),
     Listed(Edits<Cluster, Digest>),
+    Shelved(Edits<Cluster, hub_desired::goal::Pair>),
     Permits(Edits<Cluster, Permit>),
     Generations(Edits<Cluster, u64>),
     Status(Column<Status>),
@@ -108,6 +112,7 @@ fn record_rows(before: &Record, after: &Record) -> Vec<RecordRow> {
         replaced(&before.waves, &after.waves).map(RecordRow::Waves),
         flipped(&before.starting, &after.starting).map(RecordRow::Starting),
         edits(&before.releases, &after.releases).map(RecordRow::Releases),
+        edits(&before.rollouts, &after.rollouts).map(RecordRow::Rollouts),
     ];
     rows.into_iter().flatten().collect()
 }
@@ -119,6 +124,7 @@ fn store_record(record: &mut Record, rows: &[RecordRow]) {
             RecordRow::Waves(waves) => record.waves.clone_from(waves),
             RecordRow::Starting(column) => record.starting.toggle(column),
             RecordRow::Releases(edits) => edit(&mut record.releases, edits),
+            RecordRow::Rollouts(edits) => edit(&mut record.rollouts, edits),
         }
     }
 }
@@ -130,6 +136,7 @@ fn bundle_rows(before: &Bundle, after: &Bundle) -> Vec<BundleRow> {
         flipped(&before.unassigned, &after.unassigned).map(BundleRow::Unassigned),
         flipped(&before.approved, &after.approved).map(BundleRow::Approved),
         flipped(&before.pulls, &after.pulls).map(BundleRow::Pulls),
+        edits(&before.pull_progress, &after.pull_progress).map(BundleRow::PullProgress),
         flipped(&before.deleted, &after.deleted).map(BundleRow::Deleted),
         flipped(&before.emptied, &after.emptied).map(BundleRow::Emptied),
         edits(&before.taken_over, &after.taken_over).map(BundleRow::TakenOver),
@@ -160,6 +167,7 @@ fn store_bundle(bundle: &mut Bundle, rows: &[BundleRow]) {
             BundleRow::Unassigned(column) => bundle.unassigned.toggle(column),
             BundleRow::Approved(column) => bundle.approved.toggle(column),
             BundleRow::Pulls(column) => bundle.pulls.toggle(column),
+            BundleRow::PullProgress(edits) => edit(&mut bundle.pull_progress, edits),
             BundleRow::Deleted(column) => bundle.deleted.toggle(column),
             BundleRow::Emptied(column) => bundle.emptied.toggle(column),
             BundleRow::TakenOver(edits) => edit(&mut bundle.taken_over, edits),
@@ -172,6 +180,7 @@ fn entries_rows(before: &Entries, after: &Entries) -> Vec<EntriesRow> {
         (before.released != after.released).then(|| EntriesRow::Released(pairs_row(&before.released, &after.released))),
         edits(&before.fitted, &after.fitted).map(EntriesRow::Fitted),
         edits(&before.listed, &after.listed).map(EntriesRow::Listed),
+        edits(&before.shelved, &after.shelved).map(EntriesRow::Shelved),
         edits(&before.permits, &after.permits).map(EntriesRow::Permits),
         edits(&before.generations, &after.generations).map(EntriesRow::Generations),
         flipped(&before.status, &after.status).map(EntriesRow::Status),
@@ -185,6 +194,7 @@ fn store_entries(entries: &mut Entries, rows: &[EntriesRow]) {
             EntriesRow::Released(row) => store_pairs(&mut entries.released, row),
             EntriesRow::Fitted(edits) => edit(&mut entries.fitted, edits),
             EntriesRow::Listed(edits) => edit(&mut entries.listed, edits),
+            EntriesRow::Shelved(edits) => edit(&mut entries.shelved, edits),
             EntriesRow::Permits(edits) => edit(&mut entries.permits, edits),
             EntriesRow::Generations(edits) => edit(&mut entries.generations, edits),
             EntriesRow::Status(column) => entries.status.toggle(column),

@@ -23,6 +23,7 @@ pub struct Plan {
 
 impl Delivery {
     pub fn plan(&mut self, library: Library<'_>, now: &Circumstances) -> Plan {
+        self.serve_observers(library, now);
         let deadline = self.prepare(library, now);
         let mut rules = self.rules.clone();
         let answers = Answers::new(Scene { delivery: self, now, library });
@@ -36,6 +37,7 @@ impl Delivery {
         self.follow(rules);
         let changed = self.rules.applications.ids().into_iter().map(|app| self.assign(library, now, app)).union();
         self.fit(library, now, &changed);
+        self.expect_return(&now.leaving);
         self.drop_departed();
         Plan { wake_at: plan.wake_at.into_iter().chain(deadline).min(), backfills }
     }
@@ -73,6 +75,15 @@ impl Delivery {
         }
         for member in self.records[&id].members.clone() {
             self.bundle_mut(member).unassigned.add((), &places::clusters_of(&moved));
+        }
+    }
+
+    /// Git can declare a cluster again while it is being removed. It then gets the entries that the rules have for it.
+    fn expect_return(&mut self, leaving: &Clusters) {
+        for (id, bundle) in self.bundles.clone() {
+            if !leaving.is_subset(bundle.unassigned.get(&())) {
+                self.bundle_mut(id).unassigned.add((), leaving);
+            }
         }
     }
 

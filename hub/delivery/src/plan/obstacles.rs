@@ -115,7 +115,10 @@ impl Obstacles for Answers<'_> {
         match obstacle {
             _ if among.is_empty() => Clusters::new(),
             Obstacle::Unfit => self.unfit(app, to.1, among) | self.pulling(app, to, among).1,
-            Obstacle::Preparing => self.preparing(app, to.1, among) | self.pulling(app, to, among).0,
+            Obstacle::Preparing => {
+                let reconnecting = places::within(among, &(&self.scene.now.online - &self.scene.now.connected));
+                self.preparing(app, to.1, among) | self.pulling(app, to, among).0 | reconnecting
+            }
             Obstacle::Refused => self.refused(app, to, &(among - app.unknown(to.1.content))),
         }
     }

@@ -133,6 +133,9 @@ fn spec(old: &OldBundle<'_>) -> Spec {
         depends_on: depends_on.collect(),
         overrides: declaration.overrides.head.clone(),
         keeps_stuck_pods: declaration.keeps_stuck_pods,
+        path: declaration.path().to_owned(),
+        other_charts: old.own.past.charts.clone().into_iter().collect(),
+        has_late_checks: declaration.has_late_checks,
         ..Spec::default()
     }
 }

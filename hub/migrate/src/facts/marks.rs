@@ -141,7 +141,7 @@ fn approvers(rollout: &Rollout, wave: u32) -> Vec<Actor> {
     }
 }
 
-fn actor(by: &Attribution) -> Actor {
+pub(super) fn actor(by: &Attribution) -> Actor {
     Actor { name: by.actor.clone(), reason: by.reason.clone(), ..Actor::default() }
 }
 

@@ -12,6 +12,7 @@
 //! | The current rollout | The same wave, canaries, approvals, pause and expedite | `marks` |
 //! | Its soaks, skips and failed clusters | The same. Deadlines start again | `trials` |
 //! | Each cluster's last good and failed content, and approved deletions | The same | `trials` |
+//! | The records of rollouts | The same numbers, times, endings and causes | `journal` |
 //! | A pin | A stop that no revert ends | `marks` |
 //!
 //! These have no equivalent, so they wait for a person:
@@ -28,6 +29,7 @@
 
 mod bundles;
 mod commits;
+mod journal;
 mod marks;
 mod releases;
 mod steps;
@@ -59,6 +61,7 @@ pub(crate) fn convert(fleet: &Fleet) -> Delivery {
             marks::record(&mut delivery, stage);
         }
         trials::record(&mut delivery, app, &stages);
+        stages.iter().for_each(|stage| journal::record(&mut delivery, stage));
     }
     delivery.settle(&labels, BTreeSet::new(), &[]);
     delivery

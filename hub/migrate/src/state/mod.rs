@@ -46,7 +46,9 @@ pub(crate) use delivery::restores::recalled::Recalled;
 pub(crate) use delivery::rollouts::application::{Application, Effect, Finding};
 pub(crate) use delivery::rollouts::approvals::ApprovalScope;
 pub(crate) use delivery::rollouts::catch_ups::CatchUps;
-pub(crate) use delivery::rollouts::history::{Ending, FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord};
+pub(crate) use delivery::rollouts::history::{
+    Ending, FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord, WaveRecord,
+};
 pub(crate) use delivery::rollouts::linked_rollback::PastTransfer;
 pub(crate) use delivery::rollouts::metric_gate::{GateResult, GateVerdict};
 pub(crate) use delivery::rollouts::passed_gates::{GateBreach, PassedGates};

@@ -10,6 +10,7 @@ use std::time::Instant;
 use hub_core::leader::report_pacing::pause_after;
 use hub_core::state::SessionId;
 use hub_core::state::command::{Command, OperatorRequest};
+use hub_delivery::Backfill;
 use parking_lot::Mutex;
 use proto_model::Report;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -66,17 +67,19 @@ pub(crate) struct LeaderHandle {
     requests: mpsc::Sender<LeaderRequest>,
     reports: Arc<ReportQueue>,
     missing: watch::Receiver<MissingRenderings>,
+    backfills: watch::Receiver<Vec<Backfill>>,
     terms: watch::Receiver<Option<u64>>,
 }
 
 impl LeaderHandle {
     pub(super) fn new(
         missing: watch::Receiver<MissingRenderings>,
+        backfills: watch::Receiver<Vec<Backfill>>,
         terms: watch::Receiver<Option<u64>>,
     ) -> (Self, mpsc::Receiver<LeaderRequest>, Arc<ReportQueue>) {
         let (requests, receiver) = mpsc::channel(limits::LEADER_REQUESTS_QUEUED_MAX);
         let reports = Arc::new(ReportQueue::default());
-        (Self { requests, reports: Arc::clone(&reports), missing, terms }, receiver, reports)
+        (Self { requests, reports: Arc::clone(&reports), missing, backfills, terms }, receiver, reports)
     }
 
     /// `Some(n)` during this replica's nth term as leader, otherwise `None`.
@@ -108,6 +111,11 @@ impl LeaderHandle {
     /// The additional renderings that the publisher needs from each source.
     pub(crate) fn missing(&self) -> watch::Receiver<MissingRenderings> {
         self.missing.clone()
+    }
+
+    /// The earlier commits that clusters wait for. Empty unless this replica leads.
+    pub(crate) fn backfills(&self) -> watch::Receiver<Vec<Backfill>> {
+        self.backfills.clone()
     }
 
     /// Stops all planning, because a spoke has a newer generation than this hub ever issued.

@@ -37,7 +37,7 @@ use publisher::MissingRenderings;
 use term::LeaderTerm;
 
 pub(crate) use ca_rotation::CaRotator;
-pub(crate) use goals::{NewBodies, assignable, by_digest, used_facts_of};
+pub(crate) use goals::{assignable, store_bodies, used_facts_of};
 pub(crate) use handle::{CommandError, CommandOutput, LeaderHandle};
 pub(crate) use membership::MembershipManager;
 pub(crate) use metric_gates::MetricGates;
@@ -70,6 +70,7 @@ pub(crate) struct LeaderLoop {
     terms: watch::Sender<Option<u64>>,
     terms_started: u64,
     missing: watch::Sender<MissingRenderings>,
+    backfills: watch::Sender<Vec<hub_delivery::Backfill>>,
     /// The origin of the monotonic clock.
     start: Instant,
 }
@@ -83,7 +84,9 @@ impl LeaderLoop {
         metrics: Arc<Metrics>,
     ) -> (Self, LeaderHandle) {
         let (missing, terms) = (watch::Sender::default(), watch::Sender::default());
-        let (handle, requests, reports) = LeaderHandle::new(missing.subscribe(), terms.subscribe());
+        let backfills = watch::Sender::default();
+        let (handle, requests, reports) =
+            LeaderHandle::new(missing.subscribe(), backfills.subscribe(), terms.subscribe());
         let (role, applied) = (raft.leader(), raft.applied());
         let leader = Self {
             raft,
@@ -100,6 +103,7 @@ impl LeaderLoop {
             terms,
             terms_started: 0,
             missing,
+            backfills,
             start: Instant::now(),
         };
         (leader, handle)

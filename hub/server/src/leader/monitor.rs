@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hub_core::inputs::{Maintenance, maintenance};
 use hub_core::leader::liveness::{ConnectionState, LivenessTracker};
 use hub_core::leader::proposals::ProposalQueue;
 use hub_core::leader::wall_clock::{SKEW_MILLIS_MAX, is_log_ahead};
-use hub_core::planner::{self, Maintenance};
 use hub_core::state::command::{Command, Departure, LastSeen};
-use hub_core::state::{Bundle, Cluster, Fleet, Source};
+use hub_core::state::{Cluster, Fleet, Source};
+use hub_delivery::facts::Status;
 use hub_desired::source::catalog::Catalog;
 use hub_views::status::{Connection, StatusSource as _};
 use imbl::OrdMap;
@@ -26,9 +27,8 @@ use crate::runtime::unix_millis;
 use crate::status::StatusStore;
 use crate::storage::BodyCache;
 
-/// The sampling interval while a rollout is active.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
-pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(limits::DEPARTURE_SECS);
+const DEPARTURES_INTERVAL: Duration = Duration::from_secs(limits::DEPARTURE_SECS);
 const PAUSE_FACTOR: u32 = 20;
 /// Well below the time after which a cluster counts as silent.
 const INTERVAL_MAX: Duration = Duration::from_secs(5);
@@ -37,8 +37,6 @@ const INTERVAL_MAX: Duration = Duration::from_secs(5);
 pub(super) struct RolloutMonitor {
     tracker: LivenessTracker,
     sampled_at: Option<Instant>,
-    /// When it last looked for returned clusters while no rollout was active.
-    rechecked_at: Option<Instant>,
     departures_at: Option<Instant>,
     /// How long the last look at the absent clusters took.
     absences_cost: Duration,
@@ -55,8 +53,6 @@ pub(super) struct RolloutMonitor {
     catalogs: BTreeMap<Digest, Arc<Catalog>>,
     /// The sources when `catalogs` was last complete.
     loaded_sources: OrdMap<String, Source>,
-    /// Bundles without an active rollout. An entry is valid as long as the bundle is the same `Arc`.
-    idle: BTreeMap<String, Arc<Bundle>>,
     was_impaired: bool,
     was_skewed: bool,
 }
@@ -70,31 +66,21 @@ struct Absence {
 }
 
 impl RolloutMonitor {
-    /// Takes a sample if one is due. Returns whether any rollout is active.
+    /// Takes a sample if one is due.
     pub(super) fn sample(
         &mut self,
         fleet: &Fleet,
         queue: &mut ProposalQueue,
         (status, replicas, bodies): (&StatusStore, &Replicas, &BodyCache),
         now_mono_millis: u64,
-    ) -> bool {
-        // The views go on reading the last sample. So there is one more after the last rollout, and whenever a cluster returns.
-        let is_active = self.has_active_rollout(fleet);
-        let disconnected = &queue.inputs().connectivity.disconnected;
-        if !is_active
-            && self.sampled_at.take().is_none()
-            && !self.has_any_returned(disconnected, fleet, status, now_mono_millis)
-        {
-            return false;
-        }
-        // Until a sample has a newly declared cluster, the planner takes it for connected and waits for its update.
+    ) {
+        // Until a sample has a newly declared cluster, the views take it for connected.
         let has_new_unenrolled = self.follow_clusters(fleet, status);
         if !has_new_unenrolled && self.sampled_at.is_some_and(|at| at.elapsed() < self.paced(INTERVAL)) {
-            return true;
+            return;
         }
-        self.sampled_at = is_active.then(Instant::now);
-        let rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
-        let explained = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied());
+        self.sampled_at = Some(Instant::now());
+        let explained = fleet.bundles().flat_map(|(_, bundle)| bundle.with_status(Status::Fresh));
         let now = unix_millis();
         let contacts =
             self.absences(status, now_mono_millis).into_iter().map(|absence| (absence.number, absence.state));
@@ -110,26 +96,8 @@ impl RolloutMonitor {
         let minute = (!is_skewed).then_some(now / 60_000);
         self.load_catalogs(fleet, bodies);
         let catalogs = self.catalogs.values().map(|catalog| &**catalog);
-        let maintenance = self.maintenance.get_or_insert_with(|| Arc::new(planner::maintenance(fleet, catalogs)));
-        queue.update_inputs(fleet, liveness, Arc::clone(maintenance), minute);
-        is_active
-    }
-
-    /// Whether one of these clusters is no longer absent. It looks at most once in each interval.
-    fn has_any_returned(
-        &mut self,
-        clusters: &RoaringBitmap,
-        fleet: &Fleet,
-        status: &StatusStore,
-        mono_millis: u64,
-    ) -> bool {
-        if clusters.is_empty() || self.rechecked_at.is_some_and(|at| at.elapsed() < self.paced(INTERVAL)) {
-            return false;
-        }
-        self.rechecked_at = Some(Instant::now());
-        self.follow_clusters(fleet, status);
-        let absent: RoaringBitmap = self.absences(status, mono_millis).iter().map(|absence| absence.number).collect();
-        !clusters.is_subset(&(absent | &self.unenrolled))
+        let windows = self.maintenance.get_or_insert_with(|| Arc::new(maintenance(fleet, catalogs)));
+        queue.update_inputs(fleet, liveness, Arc::clone(windows), minute);
     }
 
     /// No entry is proposed during a sample, and most of a large fleet is absent just when the log is busiest.
@@ -164,7 +132,7 @@ impl RolloutMonitor {
 
     /// The last-seen times that are due for the log. The spokes of a lost or restarted replica first get time to return.
     pub(super) fn departures(&mut self, fleet: &Fleet, status: &StatusStore, mono_millis: u64) -> Option<Command> {
-        if self.departures_at.is_some_and(|at| at.elapsed() < self.paced(IDLE_INTERVAL)) {
+        if self.departures_at.is_some_and(|at| at.elapsed() < self.paced(DEPARTURES_INTERVAL)) {
             return None;
         }
         self.departures_at = Some(Instant::now());
@@ -219,27 +187,6 @@ impl RolloutMonitor {
             }
         }
         has_new_unenrolled
-    }
-
-    /// Whether a sample could affect any rollout. Runs for every entry, so it examines only bundles that changed.
-    fn has_active_rollout(&mut self, fleet: &Fleet) -> bool {
-        if self.idle.len() > fleet.bundles().len() {
-            self.idle.retain(|name, _| fleet.bundles().contains_key(name));
-        }
-        // Usually both maps have the same names, which saves a lookup for each.
-        let mut known = self.idle.values();
-        let is_changed = |(_, now): &(&String, &Arc<Bundle>)| known.next().is_none_or(|known| !Arc::ptr_eq(known, now));
-        let changed = Vec::from_iter(fleet.bundles().iter().filter(is_changed));
-        changed.into_iter().any(|(name, bundle)| {
-            if self.idle.get(name).is_some_and(|known| Arc::ptr_eq(known, bundle)) {
-                return false;
-            }
-            let is_active = bundle.rollout_needs_monitoring();
-            if !is_active {
-                self.idle.insert(name.clone(), Arc::clone(bundle));
-            }
-            is_active
-        })
     }
 
     /// Loads the current catalogs from the body store, which works while Git is unreachable.

@@ -12,7 +12,9 @@ use hub_core::leader::callers::Callers;
 use hub_core::leader::proposals::{Proposal, ProposalQueue, changes_fleet};
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry};
+
 use hub_raft::{Leader as Role, ProposeError};
+
 use proto_model::Report;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -26,8 +28,6 @@ use crate::limits;
 use crate::runtime::panicked;
 use crate::storage::{FleetState, Outcome};
 
-/// Followers forward the requests that have waited for a leader within this time.
-const FIRST_REQUESTS: Duration = Duration::from_millis(50);
 /// Clusters whose stored reports are compared with Fleet between two entries.
 const CLUSTERS_PER_STEP: usize = 500;
 
@@ -84,6 +84,7 @@ impl<'a> LeaderTerm<'a> {
         std::mem::take(&mut self.shared.carried).into_iter().for_each(|request| self.enqueue(request));
         let end = self.serve().await;
         self.shared.terms.send_replace(None);
+        self.shared.backfills.send_replace(Vec::new());
         self.shared.metrics.clear_leader_metrics();
         info!("lost leadership");
         respond_all(self.responders.into_vec(), &Err(CommandError::NoLeader));
@@ -91,9 +92,6 @@ impl<'a> LeaderTerm<'a> {
     }
 
     async fn serve(&mut self) -> End {
-        if let Err(end) = self.serve_first_requests().await {
-            return end;
-        }
         let mut replan = tokio::time::interval(Duration::from_secs(limits::REPLAN_INTERVAL_SECS));
         loop {
             // Finish queued work first; new events are taken in between entries.
@@ -126,24 +124,6 @@ impl<'a> LeaderTerm<'a> {
         }
     }
 
-    /// Serves operators before the first plan, which has to index the whole fleet.
-    async fn serve_first_requests(&mut self) -> Result<(), End> {
-        let deadline = tokio::time::Instant::now() + FIRST_REQUESTS;
-        loop {
-            let state = FleetState::of(&self.shared.applied.borrow());
-            let now = self.read_clock();
-            if let Some(entry) = self.queue.next_request(state.fleet(), now) {
-                self.propose(entry).await?;
-            } else if tokio::time::Instant::now() < deadline
-                && let Ok(Some(request)) = tokio::time::timeout_at(deadline, self.shared.requests.recv()).await
-            {
-                self.enqueue(request);
-            } else {
-                return Ok(());
-            }
-        }
-    }
-
     /// Returns the hub's time in Unix milliseconds, and tells the queue how far to trust it.
     fn read_clock(&mut self) -> u64 {
         let now = self.shared.replicas.now();
@@ -155,23 +135,27 @@ impl<'a> LeaderTerm<'a> {
     fn tick(&mut self, fleet: &Fleet) {
         let mono_millis = u64::try_from(self.shared.start.elapsed().as_millis()).unwrap_or(u64::MAX / 2);
         let handles = (&*self.shared.status, &self.shared.replicas, &*self.shared.bodies);
-        let has_rollouts = self.monitor.sample(fleet, &mut self.queue, handles, mono_millis);
+        self.monitor.sample(fleet, &mut self.queue, handles, mono_millis);
         if let Some(departures) = self.monitor.departures(fleet, &self.shared.status, mono_millis) {
             self.push(departures, None);
         }
         let now = self.read_clock();
         let was_overloaded = self.queue.is_overloaded();
         let due_millis = self.queue.poll_timers(fleet, now, mono_millis).unwrap_or(u64::MAX);
-        if has_rollouts && self.queue.is_overloaded() && !was_overloaded {
+        if self.queue.is_timing() && self.queue.is_overloaded() && !was_overloaded {
             info!("the log is behind the spokes' reports, so soaks and deadlines wait until it has caught up");
         }
         // Cap the wait, because the wall clock may be changed in the meantime.
-        let max_wait = if has_rollouts { monitor::INTERVAL } else { monitor::IDLE_INTERVAL };
+        let max_wait = monitor::INTERVAL;
         self.next_tick =
             max_wait.min(Duration::from_millis(due_millis)).min(self.publisher.due_in().unwrap_or(max_wait));
         self.shared.status.set_planner_inputs(self.queue.inputs());
         self.shared.metrics.rollouts(fleet);
-        self.shared.metrics.impaired.set(i64::from(has_rollouts && self.queue.inputs().connectivity.is_impaired));
+        let is_impaired = self.queue.inputs().connectivity.is_impaired;
+        self.shared
+            .metrics
+            .impaired
+            .set(i64::from(is_impaired && fleet.bundles().any(|(name, _)| fleet.is_running(name))));
     }
 
     fn enqueue(&mut self, request: LeaderRequest) {
@@ -213,13 +197,16 @@ impl<'a> LeaderTerm<'a> {
         self.queue.push(command);
     }
 
-    /// Proposes the next entry. Returns whether there was one.
+    /// Proposes the next entry. Returns whether there is more to do at once.
     async fn step(&mut self) -> Result<bool, End> {
         let state = FleetState::of(&self.shared.applied.borrow_and_update());
-        if let Some(mut commands) = self.publisher.next(&state).map_err(End::Failed)? {
-            super::pushes::add_commits(&mut commands, state.fleet(), &self.shared.bodies).await;
+        if let Some((commands, mut publication)) = self.publisher.next(&state).map_err(End::Failed)? {
             for command in commands {
-                self.push(command, None);
+                self.responders.push(&command, None);
+                match (publication.take_if(|_| matches!(command, Command::Publish(_))), command) {
+                    (Some(goals), Command::Publish(publish)) => self.queue.push_publication(publish, goals),
+                    (_, command) => self.queue.push(command),
+                }
             }
         }
         self.requeue_reports(state.fleet());
@@ -227,32 +214,29 @@ impl<'a> LeaderTerm<'a> {
         if self.queue.is_empty() {
             return Ok(false);
         }
-        let Some(next) = self.plan_entry(state).await.map_err(End::Failed)? else {
-            self.oldest_report = None;
-            return Ok(false);
-        };
-        for complaint in &next.invalid_moves {
-            error!(%complaint, "invalid moves were dropped from a log entry; this is a bug in drover-hub");
+        match self.plan_entry(state).await.map_err(End::Failed)? {
+            Some(next) => self.propose(next).await?,
+            None => self.oldest_report = None,
         }
-        if next.entry.commands.is_empty() {
-            return Ok(false);
-        }
-        self.propose(next.entry).await?;
         Ok(true)
     }
 
-    /// Runs on the blocking pool, because planning may read many bodies from disk.
+    /// Runs on the blocking pool, because planning may read many bodies from disk. It stores the bodies that it makes.
     async fn plan_entry(&mut self, state: FleetState) -> Result<Option<Proposal>, String> {
         let now = self.read_clock();
         let mut queue = std::mem::take(&mut self.queue);
-        let (status, guard) = (Arc::clone(&self.shared.status), self.shared.guard.clone());
+        let (status, bodies) = (Arc::clone(&self.shared.status), Arc::clone(&self.shared.bodies));
         let work = spawn_blocking(move || {
-            let next = queue.next(state.fleet(), &*status, &guard, now);
-            (queue, next)
+            let next = queue.next(state.fleet(), &*status, now);
+            let stored = next.as_ref().map_or(Ok(()), |next| bodies.put_made(&next.bodies));
+            (queue, stored.map(|()| next))
         });
         let (queue, next) = work.await.map_err(|_| panicked("planning"))?;
         self.queue = queue;
-        Ok(next)
+        if *self.shared.backfills.borrow() != self.queue.backfills() {
+            self.shared.backfills.send_replace(self.queue.backfills().to_vec());
+        }
+        next.map_err(|error| format!("cannot store the content of a log entry: {error}"))
     }
 
     fn requeue_reports(&mut self, fleet: &Fleet) {
@@ -264,16 +248,16 @@ impl<'a> LeaderTerm<'a> {
         }
     }
 
-    async fn propose(&mut self, entry: Entry) -> Result<(), End> {
+    async fn propose(&mut self, Proposal { entry, bodies, has_reports }: Proposal) -> Result<(), End> {
         let responders = self.responders.take(&entry);
-        let observes = entry.commands.iter().any(|one| matches!(one, Command::Observe(_)));
+
         let (start, bytes) = (Instant::now(), entry.encode());
         self.shared.metrics.entries.inc();
         self.shared.metrics.entry_bytes.inc_by(bytes.len() as u64);
         let proposed = tokio::select! {
             proposed = async {
                 // A majority must have the bodies before the entry that references them is proposed.
-                if entry.commands.iter().any(may_name_new_bodies) {
+                if !bodies.is_empty() || entry.commands.iter().any(may_name_new_bodies) {
                     self.shared.replicas.replicate_new(&self.shared.bodies).await;
                 }
                 self.shared.raft.propose(bytes).await
@@ -281,7 +265,7 @@ impl<'a> LeaderTerm<'a> {
             () = lost_leadership(&mut self.shared.role) => Err(ProposeError::NotLeader { leader: None }),
         };
         self.shared.metrics.propose.observe(start.elapsed().as_secs_f64());
-        if let Some(at) = self.oldest_report.take_if(|_| observes) {
+        if let Some(at) = self.oldest_report.take_if(|_| has_reports) {
             self.shared.metrics.report_lag.observe(at.elapsed().as_secs_f64());
         }
         let result = match proposed {
@@ -299,7 +283,7 @@ impl<'a> LeaderTerm<'a> {
                 Err(CommandError::Rejected(error.to_string()))
             }
         };
-        if result.is_err() && observes {
+        if result.is_err() && has_reports {
             self.unchecked = self.shared.status.own_clusters();
         }
         self.publisher.settled(&entry, result.as_ref().err());
@@ -312,11 +296,7 @@ impl<'a> LeaderTerm<'a> {
             Some(Outcome::Done(messages)) => Ok((index, messages)),
             Some(Outcome::Refused(reason)) => {
                 self.shared.metrics.entries_refused.inc();
-                if !entry
-                    .commands
-                    .iter()
-                    .all(|command| has_caller(command) || matches!(command, Command::Pass(_) | Command::Decided(_)))
-                {
+                if !entry.commands.iter().all(|command| has_caller(command) || matches!(command, Command::Pass(_))) {
                     warn!(reason, "the state machine rejected a log entry");
                 }
                 Err(CommandError::Rejected(reason))

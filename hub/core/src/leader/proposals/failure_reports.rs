@@ -6,13 +6,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use hub_delivery::Circumstances;
+use hub_delivery::facts::Status;
+use proto_model::failure::Failure;
 use proto_model::verdict::Verdict;
 use proto_model::{Health, Report, Sync};
 
-use super::changes_fleet;
+use super::{Facts, changes_fleet};
 use crate::limits;
-use crate::planner::guard::Facts;
-use crate::state::Fleet;
+use crate::state::{ClusterId, Fleet};
 
 /// Each with its cluster's name, newest first.
 #[derive(Debug, Default)]
@@ -25,26 +27,40 @@ impl FailureReports {
             || !matches!(report.sync, Sync::Applied | Sync::Applying);
         if is_failure && !report.problems.is_empty() {
             self.0.push_front((cluster, Arc::new(report)));
-            self.0.truncate(limits::OBSERVATIONS_PER_ENTRY_MAX);
+            self.0.truncate(limits::REPORTS_PER_ENTRY_MAX);
         }
     }
 
-    /// The report that explains the status in `fleet`, or else the last one known.
-    pub(super) fn explaining(
+    /// Why the bundle fails in the cluster. It goes into the log because reports are not replicated.
+    pub(super) fn cause(
         &self,
         fleet: &Fleet,
         facts: &dyn Facts,
-        cluster: &str,
+        now: &Circumstances,
         bundle: &str,
-    ) -> Option<Arc<Report>> {
-        let (known, state) = (fleet.clusters().get(cluster)?, fleet.bundles().get(bundle)?);
-        let has_stored_status = |report: &&Arc<Report>| {
-            !state.reports.is_stale_report(known.number, report.generation)
-                && !changes_fleet(fleet, cluster, known.session_id(), report)
-        };
-        let shared = facts.last_report(cluster, bundle);
-        let proposed = self.0.iter().find(|(name, report)| name == cluster && report.bundle == bundle);
-        let found = shared.iter().chain(proposed.map(|(_, report)| report)).find(has_stored_status).cloned();
-        found.or(shared)
+        cluster: ClusterId,
+    ) -> Option<Failure> {
+        let (name, known) = fleet.by_number(cluster)?;
+        let mut all = fleet.delivery().named(bundle)?.entries.iter();
+        let (bundle, entries) = all.find(|(_, entries)| entries.generations.contains_key(&cluster))?;
+        // A site reports its revert as it reconnects, which is before the next sample of connections.
+        if !now.connected.contains(cluster) && !entries.has(cluster, Status::CutOff) {
+            return Some(Failure::Offline);
+        }
+        let shared = facts.last_report(name, bundle);
+        let proposed = self.0.iter().find(|(own, report)| own == name && report.bundle == *bundle);
+        let reports = proposed.map(|(_, report)| report).into_iter().chain(&shared);
+        let mut current = reports.filter(|report| entries.generations.get(&cluster) <= Some(&report.generation));
+        let report = current
+            .clone()
+            .find(|report| !changes_fleet(fleet, name, known.session_id(), report))
+            .or(current.next_back());
+        Some(match report {
+            Some(report) => {
+                let problem = report.problems.first().map(|first| Box::new(first.into()));
+                Failure::Reported { sync: report.sync, health: report.health, problem }
+            }
+            None => Failure::Reported { sync: Sync::Applying, health: Health::Unknown, problem: None },
+        })
     }
 }

@@ -32,10 +32,6 @@ impl ReportQueue {
         }
     }
 
-    pub(super) fn next_bundle(&self) -> Option<&str> {
-        self.this_round.first_key_value().map(|((_, bundle), _)| &**bundle)
-    }
-
     pub(super) fn pop(&mut self) -> Option<(String, SessionId, Report)> {
         let (key, (session, report)) = self.this_round.pop_first()?;
         let cluster = key.0.clone();

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use hub_desired::goal::Pair;
+use hub_delivery::Delivery;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 use proto_model::Digest;
 use proto_model::live_fields::FieldDefinitions;
 
 use super::Fleet;
 use crate::state::notifications::Notifications;
 use crate::state::{
-    Access, AccessControl, Audit, Bundle, CaRotation, Cluster, Delivery, Freeze, HubHolds, Interner, Membership,
-    Recovery, ReplicaToken, Request, Source, Staged, Suspensions, TokenState,
+    Access, AccessControl, Audit, CaRotation, Cluster, Freeze, HubHolds, Membership, Recovery, ReplicaToken, Request,
+    Source, Suspensions, TokenState,
 };
 
 impl Fleet {
@@ -28,7 +28,7 @@ impl Fleet {
 
     #[must_use]
     pub fn delivery(&self) -> &Delivery {
-        &self.delivery
+        &self.delivery.facts
     }
 
     #[must_use]
@@ -67,13 +67,9 @@ impl Fleet {
         self.header.doubted_since().is_some()
     }
 
-    pub(crate) fn guard_window(&self) -> crate::state::GuardWindow {
-        self.header.guard_window()
-    }
-
     #[must_use]
     pub fn impairment_ignored_until(&self) -> u64 {
-        self.delivery.impairment_ignored_until()
+        self.header.impairment_ignored_until()
     }
 
     #[must_use]
@@ -97,23 +93,8 @@ impl Fleet {
     }
 
     #[must_use]
-    pub fn bundles(&self) -> &OrdMap<String, Arc<Bundle>> {
-        self.delivery.bundles()
-    }
-
-    #[must_use]
-    pub fn pairs(&self) -> &Interner {
-        self.delivery.pairs()
-    }
-
-    #[must_use]
     pub fn renderings(&self) -> &OrdMap<Digest, Digest> {
         self.sources.renderings()
-    }
-
-    #[must_use]
-    pub fn staged(&self) -> Option<&Staged> {
-        self.sources.staged()
     }
 
     #[must_use]
@@ -147,8 +128,8 @@ impl Fleet {
     }
 
     #[must_use]
-    pub fn lost(&self) -> &OrdMap<Pair, Option<Digest>> {
-        self.delivery.lost()
+    pub fn lost(&self) -> &OrdSet<Digest> {
+        self.recovery.lost()
     }
 
     #[must_use]
@@ -179,12 +160,6 @@ impl Fleet {
     /// The root's policies in the `may.rollouts` of each source that has the field.
     pub fn permitted_policies(&self) -> &OrdMap<String, Vec<RolloutPolicySpec>> {
         self.holds.permitted_policies()
-    }
-
-    /// Whether a bundle's goal would go out under a policy that its source may not use.
-    #[must_use]
-    pub fn forbids_policy_of(&self, name: &str, bundle: &Bundle) -> bool {
-        self.holds.forbids_policy_of(name, bundle)
     }
 
     #[must_use]

@@ -2,7 +2,7 @@
 
 use super::Fleet;
 use crate::state::access::AccessHandler;
-use crate::state::delivery::{DeliveryHandler, DeliveryView};
+
 use crate::state::holds::HoldHandler;
 use crate::state::membership::MembershipHandler;
 use crate::state::sources::SourceHandler;
@@ -31,7 +31,7 @@ impl Fleet {
             sources: &mut self.sources,
             audit: &mut self.audit,
             header: &self.header,
-            delivery: &self.delivery,
+            delivery: &self.delivery.facts,
         }
     }
 
@@ -41,30 +41,7 @@ impl Fleet {
             audit: &mut self.audit,
             header: &self.header,
             membership: &self.membership,
-            delivery: &self.delivery,
-        }
-    }
-
-    pub(super) fn delivery_handler(&mut self) -> DeliveryHandler<'_> {
-        DeliveryHandler {
-            delivery: &mut self.delivery,
-            answers: &mut self.answers,
-            header: &self.header,
-            membership: &self.membership,
-            sources: &self.sources,
-            holds: &self.holds,
-            recovery: &self.recovery,
-        }
-    }
-
-    pub(super) fn delivery_view(&self) -> DeliveryView<'_> {
-        DeliveryView {
-            delivery: &self.delivery,
-            header: &self.header,
-            membership: &self.membership,
-            sources: &self.sources,
-            holds: &self.holds,
-            recovery: &self.recovery,
+            delivery: &self.delivery.facts,
         }
     }
 }

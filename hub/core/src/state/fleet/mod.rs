@@ -20,15 +20,15 @@ mod spoke_commands;
 mod testing;
 
 use crate::state::audit::{AuditLog, Requests};
-use crate::state::delivery::decisions::Answers;
+use crate::state::delivery::DeliveryStore;
 use crate::state::header::Header;
 use crate::state::notifications::Outbox;
 use crate::state::recovery::RecoveryState;
+use crate::state::roster::Roster;
 use crate::state::sources::Sources;
 use crate::state::stored_form::StoredFleet;
-use crate::state::{AccessControl, Delivery, HubHolds, Membership};
+use crate::state::{AccessControl, HubHolds, Membership};
 
-pub use queries::held;
 pub use snapshot::{FORMAT, FleetDecodeError};
 
 /// The replicated state of a hub. [`Self::apply`] changes it.
@@ -38,14 +38,14 @@ pub struct Fleet {
     membership: Membership,
     access: AccessControl,
     sources: Sources,
-    delivery: Delivery,
+    delivery: DeliveryStore,
     holds: HubHolds,
     recovery: RecoveryState,
     audit: AuditLog,
     requests: Requests,
     outbox: Outbox,
-    /// Empty between entries, and not stored.
-    answers: Answers,
+    /// Not stored.
+    roster: Roster,
 }
 
 impl Fleet {

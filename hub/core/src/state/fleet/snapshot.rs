@@ -7,13 +7,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Fleet;
 use crate::state::audit::{AuditLog, Requests};
-use crate::state::delivery::decisions::Answers;
+
 use crate::state::header::Header;
 use crate::state::notifications::Outbox;
 use crate::state::recovery::RecoveryState;
+use crate::state::roster::Roster;
 use crate::state::sources::Sources;
 use crate::state::stored_form::StoredFleet;
-use crate::state::{AccessControl, Delivery, HubHolds, Membership};
+use crate::state::{AccessControl, HubHolds, Membership};
 
 pub const FORMAT: u8 = 2;
 const SNAPSHOT_BUFFER_BYTES: usize = 64 * 1024;
@@ -42,19 +43,21 @@ impl<'de> Deserialize<'de> for Fleet {
 impl Fleet {
     /// Both conversions share the collections instead of copying them.
     pub(super) fn from_stored(stored: &StoredFleet) -> Self {
-        Self {
+        let mut fleet = Self {
             header: Header::from_stored(stored),
             membership: Membership::from_stored(stored),
             access: AccessControl::from_stored(stored),
             sources: Sources::from_stored(stored),
-            delivery: Delivery::from_stored(stored),
+            delivery: stored.delivery.clone(),
             holds: HubHolds::from_stored(stored),
             recovery: RecoveryState::from_stored(stored),
             audit: AuditLog::from_stored(stored),
             requests: Requests::from_stored(stored),
             outbox: Outbox::from_stored(stored),
-            answers: Answers::default(),
-        }
+            roster: Roster::default(),
+        };
+        fleet.update_roster();
+        fleet
     }
 
     pub(super) fn to_stored(&self) -> StoredFleet {
@@ -65,23 +68,22 @@ impl Fleet {
             at_unix_millis: self.header.at_unix_millis(),
             doubted_since: self.header.doubted_since(),
             clock_millis: self.header.clock_millis(),
-            impairment_ignored_until: self.delivery.impairment_ignored_until(),
+            impairment_ignored_until: self.header.impairment_ignored_until(),
             sources: self.sources.by_name().clone(),
             clusters: self.membership.clusters().clone(),
             names: self.membership.names().clone(),
             next_number: self.membership.next_number(),
             next_incarnation: self.membership.next_incarnation(),
-            bundles: self.delivery.bundles().clone(),
-            pairs: self.delivery.pairs().clone(),
+            delivery: self.delivery.clone(),
             renderings: self.sources.renderings().clone(),
-            staged: self.sources.staged().cloned(),
+
             tokens: self.membership.tokens().clone(),
             requests: self.requests.by_id().clone(),
             audit: self.audit.lines().clone(),
             suspensions: self.holds.suspensions().clone(),
             replica_tokens: self.access.replica_tokens().clone(),
             recovery: self.recovery.pending().cloned(),
-            lost: self.delivery.lost().clone(),
+            lost: self.recovery.lost().clone(),
             notifications: self.outbox.state().clone(),
             access: self.access.records().clone(),
             ca: self.access.ca().cloned(),

@@ -8,7 +8,6 @@ use std::ops::{Deref, DerefMut};
 
 use super::Fleet;
 use crate::state::stored_form::StoredFleet;
-use crate::state::{Bundle, StoredBundle};
 
 /// The stored form of a fleet. Dropping it writes the changes back.
 pub struct Edit<'a> {
@@ -40,38 +39,5 @@ impl DerefMut for Edit<'_> {
 impl Drop for Edit<'_> {
     fn drop(&mut self) {
         *self.fleet = Fleet::from_stored(&self.stored);
-    }
-}
-
-/// The same for one bundle.
-pub struct BundleEdit<'a> {
-    bundle: &'a mut Bundle,
-    stored: StoredBundle,
-}
-
-impl Bundle {
-    #[doc(hidden)]
-    pub fn edit_for_test(&mut self) -> BundleEdit<'_> {
-        BundleEdit { stored: self.clone().into(), bundle: self }
-    }
-}
-
-impl Deref for BundleEdit<'_> {
-    type Target = StoredBundle;
-
-    fn deref(&self) -> &StoredBundle {
-        &self.stored
-    }
-}
-
-impl DerefMut for BundleEdit<'_> {
-    fn deref_mut(&mut self) -> &mut StoredBundle {
-        &mut self.stored
-    }
-}
-
-impl Drop for BundleEdit<'_> {
-    fn drop(&mut self) {
-        *self.bundle = self.stored.clone().into();
     }
 }

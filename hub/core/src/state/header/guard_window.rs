@@ -6,28 +6,12 @@
 //! | Friday 9:00, in doubt | Monday 12:00 | in the future |
 //! | Tuesday 14:00, confirmed again | Monday 14:00 | Tuesday 14:00, as is the one above |
 
+use hub_delivery::GuardWindow;
+
 use super::Header;
 use crate::limits;
 
 const HOUR_MILLIS: u64 = 3_600_000;
-
-/// In hours since 1970.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct GuardWindow {
-    after: u64,
-    current: u64,
-}
-
-impl GuardWindow {
-    pub(crate) fn contains(self, hour: u64) -> bool {
-        hour > self.after
-    }
-
-    /// The date of a deletion that happens now.
-    pub(crate) fn current_hour(self) -> u64 {
-        self.current
-    }
-}
 
 impl Header {
     pub(in crate::state) fn guard_window(&self) -> GuardWindow {

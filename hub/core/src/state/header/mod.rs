@@ -11,11 +11,8 @@ mod guard_window;
 
 use proto_model::Fence;
 
-use crate::state::command::Moment;
 use crate::state::stored_form::StoredFleet;
 use crate::state::{Cluster, Source};
-
-pub(crate) use guard_window::GuardWindow;
 
 /// The epoch of a hub that was never recovered.
 const FIRST_EPOCH: u64 = 1;
@@ -35,6 +32,8 @@ pub(super) struct Header {
     doubted_since: Option<u64>,
     /// Fleet time, which drives soaks and deadlines. It stops while there is no leader.
     clock_millis: u64,
+    /// The fleet time until which an operator has overridden the "hub impaired" check.
+    impairment_ignored_until: u64,
 }
 
 impl Header {
@@ -46,6 +45,7 @@ impl Header {
             at_unix_millis: stored.at_unix_millis,
             doubted_since: stored.doubted_since,
             clock_millis: stored.clock_millis,
+            impairment_ignored_until: stored.impairment_ignored_until,
         }
     }
 
@@ -61,8 +61,12 @@ impl Header {
         self.revision
     }
 
-    pub(super) fn moment(&self) -> Moment {
-        Moment { epoch: self.epoch, revision: self.revision }
+    pub(super) fn impairment_ignored_until(&self) -> u64 {
+        self.impairment_ignored_until
+    }
+
+    pub(super) fn ignore_impairment(&mut self) {
+        self.impairment_ignored_until = self.clock_millis + crate::limits::IMPAIRED_SECS_MAX * 1_000;
     }
 
     pub(super) fn at_unix_millis(&self) -> u64 {

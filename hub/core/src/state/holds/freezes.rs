@@ -1,4 +1,4 @@
-//! Stores change freezes and the clusters that each covers. `delivery::assignments::parking` has their effect on bundles.
+//! Stores change freezes and the clusters that each covers.
 //!
 //! **Invariant:** a cluster stays in an active freeze when its labels change. Otherwise one commit could both thaw it and
 //! give it other bundles.

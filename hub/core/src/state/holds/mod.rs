@@ -1,5 +1,4 @@
-//! Suspensions, freezes and permitted policies: the holds that operators and Git place on clusters. `planner::decision` has all reasons to
-//! hold a cluster; most are derived, and not stored.
+//! Suspensions, freezes and permitted policies: the holds that operators and Git place on clusters.
 //!
 //! | | `drover suspend store-7 web` | a freeze of `region=eu` |
 //! |---|---|---|
@@ -13,13 +12,14 @@ pub(super) mod suspensions;
 
 use std::sync::Arc;
 
+use hub_delivery::Delivery;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use imbl::OrdMap;
 
 use crate::state::audit::AuditLog;
 use crate::state::header::Header;
 use crate::state::stored_form::StoredFleet;
-use crate::state::{Delivery, Freeze, Membership, Suspensions};
+use crate::state::{Freeze, Membership, Suspensions};
 
 /// Suspensions, freezes and permitted policies.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,36 +3,15 @@
 //! A declaration that names another policy is a defect and never becomes a goal. This hold covers the goals that the
 //! source published before the root restricted it.
 
-use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use imbl::OrdMap;
 
 use super::{HoldHandler, HubHolds};
-use crate::state::{Bundle, Refused};
+use crate::state::Refused;
 
 impl HubHolds {
     pub(in crate::state) fn permitted_policies(&self) -> &OrdMap<String, Vec<RolloutPolicySpec>> {
         &self.permitted_policies
-    }
-
-    /// `None` stands for a bundle that updates all clusters at once.
-    pub(in crate::state) fn permits_policy(&self, bundle: &str, policy: Option<&RolloutPolicySpec>) -> bool {
-        let Some(permitted) = self.permitted_policies.get(bundle.split('/').next().unwrap_or_default()) else {
-            return true;
-        };
-        permitted
-            .iter()
-            .any(|one| policy.map_or_else(|| one.waves == [Wave::default()], |own| own.has_same_approvals(one)))
-    }
-
-    /// Whether a bundle's goal would go out under a policy that its source may not use. A rollout that has ended leaves
-    /// only proven content.
-    pub(in crate::state) fn forbids_policy_of(&self, name: &str, bundle: &Bundle) -> bool {
-        let policy = match &bundle.rollout {
-            Some(rollout) if rollout.is_rollback || !rollout.is_in_progress() => return false,
-            Some(rollout) => Some(&rollout.policy),
-            None => bundle.goals.policy().as_deref(),
-        };
-        bundle.declaration.declared() && !self.permits_policy(name, policy)
     }
 }
 

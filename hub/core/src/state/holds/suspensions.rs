@@ -10,8 +10,8 @@ use proto_model::time::utc;
 use serde::{Deserialize, Serialize};
 
 use super::{HoldHandler, HubHolds};
+use crate::state::Attribution;
 use crate::state::command::{BulkSuspension, ExpiredSuspension, ReturnedSuspension};
-use crate::state::rollout::Attribution;
 use crate::state::{Refused, results, stored_text};
 
 /// The suspensions of a cluster, by scope: a full bundle name or [`CLUSTER`].
@@ -28,6 +28,11 @@ pub struct Suspension {
     pub reason: String,
     pub at_unix_millis: u64,
     pub until_unix_millis: u64,
+}
+
+/// Whether the bundle targets the cluster, or is deployed there.
+pub(in crate::state) fn can_suspend(bundle: &hub_delivery::facts::Bundle, cluster: u32) -> bool {
+    bundle.wanted.get(cluster).is_some() || bundle.entries.values().any(|own| own.generations.contains_key(&cluster))
 }
 
 impl HubHolds {
@@ -97,14 +102,14 @@ impl HoldHandler<'_> {
     ) {
         let mut all = self.holds.suspensions_of(cluster);
         let at_unix_millis = self.header.at_unix_millis();
-        for (scope, ReturnedSuspension { id, remaining_millis, by }) in returned {
+        for (scope, ReturnedSuspension { id, remaining_millis, actor, reason }) in returned {
             let until_unix_millis = at_unix_millis + (limits::SUSPENSION_SECS_MAX * 1_000).min(*remaining_millis);
             let is_new = match all.get(scope) {
                 Some(known) => known.id != *id && known.until_unix_millis < until_unix_millis,
                 None => *remaining_millis > 0 && all.len() < limits::SUSPENSIONS_PER_CLUSTER_MAX,
             };
             if is_new {
-                let Attribution { actor, reason } = by.clone();
+                let Attribution { actor, reason } = Attribution::abridged(actor, reason);
                 all.insert(scope.clone(), Suspension { id: *id, actor, reason, at_unix_millis, until_unix_millis });
             }
         }
@@ -159,8 +164,8 @@ impl HoldHandler<'_> {
         let Attribution { actor, reason } = by;
         let known = self.membership.clusters().get(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         if let Some(name) = bundle {
-            self.delivery.bundles().get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
-            if !self.delivery.can_suspend(known.number, name) {
+            let bundle = self.delivery.named(name).ok_or_else(|| Refused::unknown("bundle", name))?;
+            if !can_suspend(bundle, known.number) {
                 return Err(Refused::Invalid(format!(
                     "bundle {name} neither targets cluster {cluster} nor is deployed there; `drover explain \
                          {cluster}` lists its bundles"

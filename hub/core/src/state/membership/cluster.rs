@@ -88,11 +88,6 @@ pub struct SessionId {
 }
 
 impl Cluster {
-    /// Whether an operator has replaced it, and the new incarnation has not joined yet.
-    pub(crate) fn awaits_replacement(&self) -> bool {
-        self.incarnation > 1 && self.key.is_none()
-    }
-
     #[must_use]
     pub fn session_id(&self) -> SessionId {
         SessionId { incarnation: self.incarnation, number: self.session }

@@ -69,16 +69,14 @@ impl MembershipHandler<'_> {
         Ok(())
     }
 
-    /// Returns the cluster's number if its mode has changed.
     pub(in crate::state) fn set_observing(
         &mut self,
         cluster: &str,
         session: SessionId,
         observing: bool,
-    ) -> Result<Option<u32>, Refused> {
-        let known = self.cluster_in_session(cluster, session)?;
-        let was_observing = std::mem::replace(&mut known.observing, observing);
-        Ok((was_observing != observing).then_some(known.number))
+    ) -> Result<(), Refused> {
+        self.cluster_in_session(cluster, session)?.observing = observing;
+        Ok(())
     }
 
     pub(in crate::state) fn finish_resync(&mut self, reported: &ResyncedCluster) {

@@ -24,6 +24,11 @@ impl Fleet {
         self.delivery_view().rollout_record(bundle, rollout, ended_unix_millis)
     }
 
+    /// The bundle's earlier rollouts and its current one, oldest first.
+    pub(crate) fn rollout_records(&self, bundle: &Bundle) -> Vec<RolloutRecord> {
+        self.delivery_view().rollout_records(bundle)
+    }
+
     /// Enrolled clusters that have not resynchronized yet.
     pub(crate) fn unsynced(&self) -> impl Iterator<Item = &str> {
         let clusters = self.clusters().iter().filter(|(_, one)| one.key.is_some() && !self.header.is_resynced(one));

@@ -60,8 +60,9 @@ impl Fleet {
     }
 
     /// The stored form of the next release, which has no level.
-    pub(crate) fn without_level(&self) -> StoredFleet {
-        StoredFleet { level: 0, ..self.to_stored() }
+    pub(crate) fn without_bundles(&self) -> StoredFleet {
+        let (bundles, pairs, lost) = Default::default();
+        StoredFleet { level: 0, bundles, pairs, lost, staged: None, ..self.to_stored() }
     }
 
     pub(super) fn to_stored(&self) -> StoredFleet {

@@ -22,7 +22,7 @@ impl HubHolds {
         };
         permitted
             .iter()
-            .any(|one| policy.map_or_else(|| one.waves == [Wave::default()], |own| own.has_same_approvals(one)))
+            .any(|one| policy.map_or_else(|| one.waves == [Wave::unsoaked()], |own| own.has_same_approvals(one)))
     }
 
     /// Whether a bundle's goal would go out under a policy that its source may not use. A rollout that has ended leaves

@@ -20,6 +20,7 @@ fn apply_at(fleet: &mut Fleet, at_unix_millis: u64, command: Command) -> Result<
 fn operate(fleet: &mut Fleet, action: OperatorAction) -> Result<(), String> {
     let request = OperatorRequest {
         groups: Vec::new(),
+        answer: None,
         request: fleet.revision().to_string(),
         actor: "ann".into(),
         reason: String::new(),

@@ -16,7 +16,7 @@ pub(crate) struct Declaration {
     pub(in crate::state::delivery) site_dependencies: Vec<SiteDependency>,
     /// Whether a release was checked for each cluster's late values. Its pairs then say nothing about other clusters, so a
     /// newcomer gets earlier content only from a backfill.
-    pub(in crate::state::delivery) has_late_checks: bool,
+    pub(crate) has_late_checks: bool,
     /// Its dependencies in the same cluster, as in Git.
     pub(crate) depends_on: Vec<String>,
     /// Whether it has an explicit `replaceStuckPods: false`.

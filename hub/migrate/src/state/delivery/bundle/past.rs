@@ -20,7 +20,7 @@ pub(crate) struct Past {
     pub(in crate::state::delivery) releases: Vector<Release>,
     pub(in crate::state::delivery) revisions: Arc<Revisions>,
     /// The name and version of the chart that each variant was rendered from.
-    pub(in crate::state::delivery) charts: OrdMap<Digest, String>,
+    pub(crate) charts: OrdMap<Digest, String>,
     /// The commit with which Git last began to differ from each cluster's assignment.
     pub(in crate::state::delivery) behind_since: Arc<Grouped<String>>,
     /// Newest last.

@@ -19,7 +19,7 @@ fn witnesses(rollout: &Rollout) -> RoaringBitmap {
     let mut updated = rollout.without_exempt(&rollout.moved.0);
     if rollout.turns.is_stored() && !rollout.skips_gates() {
         updated -= &rollout.skipped.0;
-        if rollout.policy.waves.iter().any(|wave| wave.soak.secs > 0 || !wave.metrics.is_empty()) {
+        if rollout.policy.waves.iter().any(|wave| wave.soak_secs() > 0 || !wave.metrics.is_empty()) {
             updated -= &rollout.failed.0 - &rollout.accepted_failures.0;
         }
     }

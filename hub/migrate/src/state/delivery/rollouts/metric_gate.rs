@@ -141,7 +141,7 @@ impl Rollout {
     /// The fleet time at which the current group's soak ends, if its clusters stay healthy and its gates have data.
     pub(crate) fn soak_end(&self) -> u64 {
         let wave = self.current.as_ref().and_then(|at| self.policy.waves.get(at.wave as usize));
-        self.soak_start + wave.map_or(0, |wave| wave.soak.secs * 1_000)
+        self.soak_start + wave.map_or(0, |wave| wave.soak_secs() * 1_000)
     }
 
     /// Why the gates hold the current group, if they lack data.

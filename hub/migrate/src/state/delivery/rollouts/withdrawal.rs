@@ -89,7 +89,7 @@ pub(in crate::state::delivery) fn refused() -> State {
 
 /// Holds a withdrawn goal of a bundle without waves, because only a rollout can be retried.
 pub(in crate::state::delivery) fn single_wave() -> Arc<RolloutPolicySpec> {
-    Arc::new(RolloutPolicySpec { waves: vec![Wave::default()], ..RolloutPolicySpec::built_in() })
+    Arc::new(RolloutPolicySpec { waves: vec![Wave::unsoaked()], ..RolloutPolicySpec::built_in() })
 }
 
 /// Call it when the automatic rollback of a dependency has begun.
