@@ -1,4 +1,4 @@
-//! A model of the release rules in `rules.md`, and the means to test it. `README.md` has the commands.
+//! A model of the release rules in `docs/reference/rollout-rules.md`, and the means to test it. `README.md` has the commands.
 //!
 //! | Module | Job |
 //! |---|---|

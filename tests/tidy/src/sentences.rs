@@ -2,8 +2,8 @@
 
 /// The code that decides and words a status.
 const FOLDERS: [&str; 6] = [
-    "hub/core/src/planner",
-    "hub/core/src/state/delivery/",
+    "hub/releases/src",
+    "hub/delivery/src",
     "hub/core/src/leader/proposals",
     "hub/views/src/status",
     "hub/server/src/api/status",

@@ -28,6 +28,7 @@ fn components_have_no_import_cycles() -> Result<()> {
     let folders = [
         "hub/desired",
         "hub/releases",
+        "hub/delivery",
         "hub/core",
         "hub/views",
         "hub/render",

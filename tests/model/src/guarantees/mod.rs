@@ -1,4 +1,4 @@
-//! Checks the guarantees of `rules.md` from outside the model.
+//! Checks the guarantees of `docs/guarantees.md` from outside the model.
 //!
 //! The checker sees commits, what commands and notifications print, and what each cluster runs. Unlike the hub, it also
 //! knows which release is really at fault. It knows releases only by their commits, and reads none of the hub's facts.

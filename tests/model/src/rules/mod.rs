@@ -1,4 +1,4 @@
-//! The model of the release rules in `rules.md`. It looks at one cluster at a time, and caches nothing.
+//! The model of the release rules in `docs/reference/rollout-rules.md`. It looks at one cluster at a time, and caches nothing.
 //!
 //! Tell the [`Hub`] about commits, commands, sites, reports and time. Then [`Hub::decide`] says which clusters move, and
 //! [`Hub::explain`] why one waits.
