@@ -9,6 +9,7 @@
 mod assignments;
 mod cluster_changes;
 mod events;
+mod rollout_step;
 mod rollouts;
 mod scoped;
 mod search;
@@ -17,21 +18,22 @@ mod suspensions;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
+use hub_delivery::facts::Entries;
 use hub_desired::goal::Bits;
 use roaring::RoaringBitmap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub use cluster_changes::{ClusterChange, ClusterChanges, HOUR_MILLIS, Reported, thin};
+pub use rollout_step::{Outcome, RolloutEvent, Step};
 pub use scoped::EventScope;
 pub use search::Search;
 pub use spans::{Missing, Segment, Span, Spans, Wanted};
 
 use crate::state::Fleet;
-use crate::state::command::{Command, Entry, Push};
+use crate::state::command::{Entry, Push};
 
 pub const FORMAT: u8 = 1;
 
@@ -103,6 +105,9 @@ pub struct Event {
     pub reason: String,
     #[serde(skip_serializing_if = "proto_model::stored::is_default")]
     pub push: Push,
+    /// `None` also for a rollout's event from before 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<RolloutEvent>,
 }
 
 /// The record of an entry that turned `before` into `after`. `None` if it would be empty.
@@ -112,63 +117,32 @@ pub fn derive(before: &Fleet, entry: &Entry, after: &Fleet) -> Option<Record> {
     record.events = events::commits(before, entry, after);
     record.events.extend(suspensions::events(before, entry));
     record.events.extend(events::audit(before, entry, after));
-    for name in affected_bundles(before, entry, after) {
-        let (old, new) = (before.bundles().get(name).map(|one| &**one), after.bundles().get(name).map(|one| &**one));
-        record.events.extend(rollouts::events(after, name, old, new));
-        let changes = assignments::changes(after, old, new);
+    record.events.extend(rollouts::events(before, after));
+    let none = Entries::default();
+    let changed = assignments::changed(before.delivery(), after.delivery(), &none);
+    for entries in &changed {
+        let changes = assignments::changes(after, entries);
         if !changes.is_empty() {
-            record.assignments.insert(name.to_owned(), changes);
+            record.assignments.insert(entries.name.to_owned(), changes);
         }
     }
     for (event, number) in record.events.iter_mut().zip(0..) {
         (event.number, event.at_unix_millis) = (number, after.at_unix_millis());
     }
     record.clusters.extend(after.names().range(before.next_number()..).map(|(number, name)| (*number, name.clone())));
-    record.cluster_changes = cluster_changes::derive(before, entry);
+    record.cluster_changes = cluster_changes::derive(before, after, &changed);
     (!record.is_empty()).then_some(record)
-}
-
-/// The bundles that an entry may have changed. Frequent commands name theirs, which saves comparing all of them.
-fn affected_bundles<'a>(before: &'a Fleet, entry: &'a Entry, after: &'a Fleet) -> BTreeSet<&'a str> {
-    let mut names = BTreeSet::new();
-    if before.bundles().ptr_eq(after.bundles()) {
-        return names;
-    }
-    for command in &entry.commands {
-        match command {
-            Command::Observe(reports) => names.extend(reports.bundles.iter().map(String::as_str)),
-            Command::Move(moves) => names.extend([moves.bundle.as_str()]),
-            Command::MetricGate(result) => names.extend([result.bundle.as_str()]),
-            Command::Prepull { bundle, .. } => names.extend([bundle.as_str()]),
-            Command::Pass(_) | Command::Attach { .. } | Command::Notify(_) => {}
-            _ => return replaced_bundles(before, after),
-        }
-    }
-    let later = after.delivery().stages_after(|name| names.contains(name));
-    names.extend(later);
-    names
-}
-
-/// The bundles that the two states do not share, and possibly more if some were added or removed.
-fn replaced_bundles<'a>(before: &'a Fleet, after: &'a Fleet) -> BTreeSet<&'a str> {
-    if before.bundles().len() != after.bundles().len() {
-        return before.bundles().keys().chain(after.bundles().keys()).map(String::as_str).collect();
-    }
-    let pairs = before.bundles().iter().zip(after.bundles());
-    let replaced = pairs.filter(|((_, old), (_, new))| !Arc::ptr_eq(old, new));
-    replaced.flat_map(|((old, _), (new, _))| [old.as_str(), new.as_str()]).collect()
 }
 
 /// A baseline for a history that starts at this state: its assignments, and the events that `Fleet` still remembers.
 #[must_use]
 pub fn seed(fleet: &Fleet) -> Record {
-    let current = fleet.bundles().iter().map(|(name, bundle)| (name.clone(), assignments::current(fleet, bundle)));
     Record {
         revision: fleet.revision(),
         at_unix_millis: fleet.at_unix_millis(),
         events: events::remembered(fleet),
         clusters: fleet.names().iter().map(|(number, name)| (*number, name.clone())).collect(),
-        assignments: current.filter(|(_, assigned)| !assigned.is_empty()).collect(),
+        assignments: assignments::current(fleet),
         cluster_changes: Vec::new(),
     }
 }

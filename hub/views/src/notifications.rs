@@ -12,9 +12,11 @@ mod defects;
 mod request;
 mod response;
 mod rollouts;
+#[cfg(test)]
+mod scan_tests;
 mod subscriptions;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 

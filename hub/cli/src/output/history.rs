@@ -54,6 +54,15 @@ pub struct Event {
     pub state: Option<String>,
     /// Those of `clusters` that entered this state more often in this hour. Only the first and the last time are kept.
     pub flapping_clusters: Vec<String>,
+    /// For rollout: its number.
+    pub rollout: Option<u64>,
+    /// For rollout: whether it is a rollback.
+    pub is_rollback: bool,
+    /// For rollout, one of: started, awaiting_approval, approved, wave_started, held, paused, resumed, cluster_failed, ended.
+    #[serde(rename = "type")]
+    pub step: Option<String>,
+    /// For the type ended, one of: succeeded, partial, failed, aborted, rolled_back, superseded, withdrawn, interrupted.
+    pub result: Option<String>,
     /// `at`, for the table.
     #[serde(skip)]
     pub unix_millis: u64,
@@ -122,6 +131,10 @@ impl From<wire::Event> for Event {
             clusters: event.clusters,
             state: non_empty(&event.state),
             flapping_clusters: event.flapping_clusters,
+            rollout: (event.rollout > 0).then_some(event.rollout),
+            is_rollback: event.is_rollback,
+            step: non_empty(&event.r#type),
+            result: non_empty(&event.result),
             unix_millis: millis(event.time),
         }
     }

@@ -1,16 +1,17 @@
-//! Derives when clusters applied a bundle or changed its health, from the batches of reports that the log has anyway.
+//! Derives when clusters applied a bundle or changed its health, from the status of its entries.
 //!
 //! Clusters that report the same change in one entry share a bitmap, and [`thin`] bounds what a flapping cluster leaves.
 
 use std::collections::BTreeMap;
 
+use hub_delivery::facts::{Entries, Status};
 use hub_desired::goal::Bits;
 use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::state::command::{Command, Entry, Observation, Observed};
-use crate::state::{Bundle, Fleet};
+use super::assignments::Changed;
+use crate::state::Fleet;
 
 /// The period within which [`thin`] drops repetitions.
 pub const HOUR_MILLIS: u64 = 3_600_000;
@@ -70,17 +71,21 @@ pub struct ClusterChanges {
     pub changes: Vec<ClusterChange>,
 }
 
-/// Reports are about the assignments in `before`, which the same entry may replace.
-pub(super) fn derive(before: &Fleet, entry: &Entry) -> Vec<ClusterChange> {
+pub(super) fn derive(before: &Fleet, after: &Fleet, changed: &[Changed<'_>]) -> Vec<ClusterChange> {
     let mut groups: BTreeMap<(&str, Reported, &str), Bits> = BTreeMap::new();
-    for command in &entry.commands {
-        let Command::Observe(reports) = command else { continue };
-        for report in &reports.items {
-            let Some(name) = reports.bundles.get(report.bundle as usize) else { continue };
-            let Some(bundle) = before.bundles().get(name) else { continue };
-            for state in entered(bundle, report).into_iter().flatten() {
-                let commit = before.delivery().assigned_commit(bundle, report.cluster);
-                groups.entry((name.as_str(), state, commit.unwrap_or_default())).or_default().0.insert(report.cluster);
+    for Changed { name, old, new, bundle } in changed.iter().filter(|changed| changed.old.status != changed.new.status)
+    {
+        for (state, clusters) in entered(old, new) {
+            for cluster in clusters.iter().filter(|cluster| new.released.get(*cluster).is_some()) {
+                let commit = bundle.and_then(|bundle| after.delivery().assigned_commit(bundle, cluster));
+                groups.entry((name, state, commit.unwrap_or_default())).or_default().0.insert(cluster);
+            }
+        }
+        // A cluster that is replaced, or dropped from the fleet, loses its entries without a report.
+        let key = |fleet: &Fleet, cluster| fleet.by_number(cluster).map(|(_, known)| known.key);
+        for cluster in old.status.get(&Status::Removing) - new.status.get(&Status::Removing) {
+            if !new.generations.contains_key(&cluster) && key(before, cluster) == key(after, cluster) {
+                groups.entry((name, Reported::Removed, "")).or_default().0.insert(cluster);
             }
         }
     }
@@ -95,25 +100,20 @@ pub(super) fn derive(before: &Fleet, entry: &Entry) -> Vec<ClusterChange> {
     changes.collect()
 }
 
-fn entered(bundle: &Bundle, &Observation { cluster, generation, status, .. }: &Observation) -> [Option<Reported>; 2] {
-    match status {
-        _ if bundle.reports.is_stale_report(cluster, generation) => [None, None],
-        None => [bundle.assignments.removing().contains(cluster).then_some(Reported::Removed), None],
-        Some(_) if !bundle.assigned().contains_key(&cluster) => [None, None],
-        Some(Observed(sync, health, _)) => {
-            let (old_sync, old_health) = (bundle.reports.sync(cluster), bundle.reports.health(cluster));
-            let outcome = match sync {
-                Sync::Applied => Some(Reported::Applied),
-                Sync::Failed => Some(Reported::Failed),
-                _ => None,
-            };
-            // An assignment resets the health, and every update then starts as Progressing.
-            let is_starting =
-                old_sync != Sync::Applied && old_health == Health::Unknown && health == Health::Progressing;
-            let has_changed = health != old_health && !is_starting;
-            [outcome.filter(|_| sync != old_sync), has_changed.then_some(Reported::Health(health))]
-        }
-    }
+fn entered(old: &Entries, new: &Entries) -> [(Reported, RoaringBitmap); 6] {
+    let gained = |status| new.status.get(&status) - old.status.get(&status);
+    let health = |health| gained(Status::Health(health));
+    let had_health = old.status.select(|status| matches!(status, Status::Health(own) if *own != Health::Unknown));
+    // An assignment clears the status, and every update then starts as Progressing.
+    let had_started = old.status.get(&Status::Sync(Sync::Applied)) | &had_health;
+    [
+        (Reported::Applied, gained(Status::Sync(Sync::Applied))),
+        (Reported::Failed, gained(Status::Sync(Sync::Failed))),
+        (Reported::Health(Health::Healthy), health(Health::Healthy)),
+        (Reported::Health(Health::Degraded), health(Health::Degraded)),
+        (Reported::Health(Health::Progressing), health(Health::Progressing) & had_started),
+        (Reported::Health(Health::Unknown), health(Health::Unknown) & had_health),
+    ]
 }
 
 /// Keeps only the first and the last time in each hour that a cluster entered a state with a commit of a bundle, and marks

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_delivery::facts::Bundle;
 use proto_model::suspend::CLUSTER;
 
 use super::{Event, EventKind, source_of};
-use crate::state::command::{Command, Entry, OperatorAction, Publish, RolloutAction};
+use crate::state::command::{Command, Entry, OperatorAction, RolloutAction};
 use crate::state::{Audit, Fleet, stored_text};
 
 /// Bundles that the message of a commit names; the rest are counted.
@@ -17,11 +18,12 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
         let Command::Publish(publish) = command else { continue };
         let accepted = || Some(&before.sources().get(&publish.source)?.head.as_ref()?.commit);
         let is_new = heads.insert(&publish.source, &publish.commit).or_else(accepted) != Some(&publish.commit);
-        let mut bundles = published_bundles(before, entry, publish);
-        // A head is published again when a cluster joins, which is no event, and when a slow rendering finishes.
-        let release = |fleet: &Fleet, name: &str| fleet.bundles().get(name).map(|bundle| bundle.past.release());
-        bundles.retain(|name| is_new || release(before, name) != release(after, name));
-        bundles.retain(|name| !only_gains_built_in_soak(before, after, name));
+        let own = after.bundles().filter(|(name, _)| source_of(name) == publish.source);
+        let gone =
+            before.bundles().filter(|(name, _)| source_of(name) == publish.source && after.bundle(name).is_none());
+        let changed = own.filter(|(name, bundle)| is_changed(before.bundle(name), bundle, is_new));
+        let changed = changed.chain(gone.filter(|(_, bundle)| bundle.spec.is_declared));
+        let bundles = BTreeSet::from_iter(changed.map(|(name, _)| name.to_owned()));
         if is_new || !bundles.is_empty() {
             let verb = if is_new { "Accepted" } else { "Rendered" };
             let event = commit_event(verb, &publish.source, &publish.commit, bundles);
@@ -31,29 +33,19 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
     events
 }
 
-/// A first deployment skips the built-in soak times. The next publish restores them, whatever its commit changes.
-fn only_gains_built_in_soak(before: &Fleet, after: &Fleet, name: &str) -> bool {
-    let (Some(old), Some(new)) = (before.bundles().get(name), after.bundles().get(name)) else { return false };
-    let (goal, guard, Some(policy)) = new.goals.wanted() else { return false };
-    new.goals.promoted_from().is_none()
-        && policy.has_built_in_waves()
-        && (old.past.release(), old.declaration.path(), old.declaration.site_dependencies())
-            == (new.past.release(), new.declaration.path(), new.declaration.site_dependencies())
-        && old.goals.wanted() == (goal, guard, Some(&(**policy).clone().without_soak().into()))
-}
-
-/// The bundles whose goal a publish changes, including those in its staged parts.
-fn published_bundles(before: &Fleet, entry: &Entry, publish: &Publish) -> BTreeSet<String> {
-    let staged = before.staged().into_iter().flat_map(|staged| &staged.heads).map(|part| &**part);
-    let own = entry.commands.iter().filter_map(|one| if let Command::Heads(part) = one { Some(part) } else { None });
-    let parts = staged.chain(own).filter(|part| part.publish == publish.publish);
-    let lists = parts.map(|part| (&part.bundles, &part.gone)).chain([(&publish.bundles, &publish.gone)]);
-    lists
-        .flat_map(|(heads, gone)| {
-            heads.iter().filter(|head| !head.is_settings_only).map(|head| &head.bundle).chain(gone)
-        })
-        .cloned()
-        .collect()
+/// A head is published again when a cluster joins, which is no event, and when a slow rendering finishes.
+fn is_changed(old: Option<&Bundle>, new: &Bundle, is_new_head: bool) -> bool {
+    let Some(old) = old else { return new.spec.is_declared };
+    let variants = |bundle: &Bundle| {
+        BTreeSet::from_iter(bundle.wanted.variants(&bundle.wanted.clusters()).map(|(variant, _)| variant))
+    };
+    if !is_new_head {
+        return old.wanted != new.wanted && variants(old) != variants(new);
+    }
+    let settings = |bundle: &Bundle| (bundle.spec.is_declared, bundle.spec.promoted_from);
+    old.wanted != new.wanted
+        || settings(old) != settings(new)
+        || (&old.spec.name, &old.spec.policy, &old.spec.guard) != (&new.spec.name, &new.spec.policy, &new.spec.guard)
 }
 
 pub(super) fn commit_event(verb: &str, source: &str, commit: &str, bundles: BTreeSet<String>) -> Event {
@@ -72,8 +64,7 @@ pub(super) fn commit_event(verb: &str, source: &str, commit: &str, bundles: BTre
 
 /// The audit records that an entry appended, with the cluster and bundle from the command behind each.
 pub(super) fn audit(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event> {
-    let is_report = |command: &Command| matches!(command, Command::Observe(_) | Command::Move(_) | Command::Pass(_));
-    if entry.commands.iter().all(is_report) || before.audit().ptr_eq(after.audit()) {
+    if before.audit().ptr_eq(after.audit()) {
         return Vec::new();
     }
     let (mut requests, mut seen, mut by_text) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
@@ -97,7 +88,7 @@ pub(super) fn audit(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event> 
     let mut requests = requests.into_iter().peekable();
     let events = after.audit().iter().skip(kept_audit_records(before, after)).map(|record| {
         let request = requests.next_if(|one| one.actor == record.actor && one.reason == record.reason);
-        let subject = request.map(|one| subject(before, &one.action)).or_else(|| by_text.remove(&record.action));
+        let subject = request.map(|one| subject(after, &one.action)).or_else(|| by_text.remove(&record.action));
         audit_event(record, subject.unwrap_or_default())
     });
     events.collect()
@@ -127,7 +118,7 @@ fn about(cluster: &str, bundle: Option<&String>) -> Event {
     Event { source, cluster: cluster.into(), bundles: bundle.into_iter().cloned().collect(), ..Event::default() }
 }
 
-/// An event with only the names that an action refers to.
+/// An event with only the names that an action refers to. `fleet` is the state after it.
 fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
     match action {
         OperatorAction::RemoveCluster(cluster)
@@ -142,9 +133,11 @@ fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
             action: RolloutAction::Skip { cluster } | RolloutAction::Retry { cluster: Some(cluster) },
             ..
         } => about(cluster, Some(bundle)),
-        OperatorAction::Rollout { bundle, action: RolloutAction::RollBack { to }, .. } => {
-            let target = fleet.bundles().get(bundle).and_then(|known| known.past.release_and_commit(to));
-            Event { commit: target.map(|(_, commit)| commit.to_owned()).unwrap_or_default(), ..about("", Some(bundle)) }
+        OperatorAction::Rollout { bundle, action: RolloutAction::RollBack { .. }, .. } => {
+            let home = fleet.bundle(bundle).and_then(|known| known.spec.home);
+            let record = home.and_then(|home| Some((fleet.delivery().records.get(&home.app)?, home.stage)));
+            let rollback = record.and_then(|(record, stage)| record.rollouts_of(stage).rfind(|own| own.is_rollback()));
+            Event { commit: rollback.map(|own| own.commit.clone()).unwrap_or_default(), ..about("", Some(bundle)) }
         }
         OperatorAction::Rollout { bundle, .. } | OperatorAction::ApproveDeletions { bundle, .. } => {
             about("", Some(bundle))
@@ -167,16 +160,19 @@ fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
     }
 }
 
-/// The audit log and the commits of the retained releases, oldest first.
+/// The audit log and the commits of the remembered rollouts, oldest first.
 pub(super) fn remembered(fleet: &Fleet) -> Vec<Event> {
-    let mut commits: BTreeMap<(u64, &str, &str), BTreeSet<String>> = BTreeMap::new();
-    for (name, bundle) in fleet.bundles() {
-        for release in bundle.past.releases() {
-            let key = (release.at_unix_millis, source_of(name), &*release.commit);
-            commits.entry(key).or_default().insert(name.clone());
+    let mut commits: BTreeMap<(&str, &str), (u64, BTreeSet<String>)> = BTreeMap::new();
+    for (name, home) in fleet.bundles().filter_map(|(name, bundle)| Some((name, bundle.spec.home?))) {
+        let rollouts = fleet.delivery().records.get(&home.app).into_iter().flat_map(|own| own.rollouts_of(home.stage));
+        for rollout in rollouts.filter(|rollout| !rollout.is_rollback() && !rollout.commit.is_empty()) {
+            let (first, bundles) =
+                commits.entry((source_of(name), &rollout.commit)).or_insert((u64::MAX, BTreeSet::new()));
+            *first = rollout.started_unix_millis.min(*first);
+            bundles.insert(name.to_owned());
         }
     }
-    let commits = commits.into_iter().map(|((at_unix_millis, source, commit), bundles)| Event {
+    let commits = commits.into_iter().map(|((source, commit), (at_unix_millis, bundles))| Event {
         at_unix_millis,
         ..commit_event("Accepted", source, commit, bundles)
     });

@@ -1,148 +1,241 @@
-//! Derives rollout events by comparing two states of a bundle.
+//! Derives rollout events by comparing two states of each stage's journal. Each bundle of the stage gets them.
 
-use hub_desired::waves::{WaveGroup, title};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_delivery::Delivery;
+use hub_delivery::facts::journal::{Ending, Rollout};
+use hub_delivery::facts::{Act, Actor, Home, Notes, Record};
+use hub_desired::waves::wave_label;
+use hub_releases::facts::{Application, Progress};
+use hub_releases::rules::holds::Hold;
 use proto_model::problem_parts::join;
 
+use super::rollout_step::{Outcome, RolloutEvent, Step};
 use super::{Event, EventKind, source_of};
-use crate::state::rollout::{Attribution, Rollout, State};
-use crate::state::{Bundle, Ending, FailedCluster, Fleet, not_rolled_back, stored_text};
+use crate::state::{Fleet, stored_text};
 
-/// `fleet` is the state that contains `new`.
-pub(super) fn events(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Option<&Bundle>) -> Vec<Event> {
-    let mut log = EventList { fleet, bundle: name, events: Vec::new() };
-    let previous = old.and_then(|bundle| bundle.rollout.as_deref());
-    let current = new.and_then(|bundle| Some((bundle, bundle.rollout.as_deref()?)));
-    let continued = previous.filter(|previous| current.is_some_and(|(_, current)| current.number == previous.number));
-    if let (Some(previous), None) = (previous, continued) {
-        log.replaced(previous, current);
-    }
-    if let Some((bundle, rollout)) = current {
-        if continued.is_none() && !rollout.state.is_refused() {
-            let by = bundle.goals.pinned().as_ref().map(|(_, by)| by).filter(|_| rollout.is_rollback);
-            log.push(rollout, "started", by);
+pub(super) fn events(before: &Fleet, after: &Fleet) -> Vec<Event> {
+    let (old, new) = (before.delivery(), after.delivery());
+    let mut events = Vec::new();
+    for (id, record) in &new.records {
+        let (app, former) = (&new.rules.applications[*id], old.rules.applications.find(*id));
+        let is_same = former.zip(old.records.get(id)).is_some_and(|(former, known)| {
+            (&former.header, &former.releases) == (&app.header, &app.releases)
+                && (known.rollouts.ptr_eq(&record.rollouts) && known.releases.ptr_eq(&record.releases))
+        });
+        if is_same {
+            continue;
         }
-        log.progressed(bundle, continued, rollout);
+        for (name, bundle) in BTreeMap::from_iter(new.members(*id).map(|(_, bundle)| (&bundle.spec.name, bundle))) {
+            let Some(stage) = bundle.spec.home.and_then(|home| Stage::of(new, home)) else { continue };
+            // A bundle that joins a stage, or is regrouped, has no news of the stage's earlier rollouts.
+            let home = if former.is_some() { bundle.spec.home } else { old.named(name).and_then(|own| own.spec.home) };
+            let earlier = home.and_then(|home| Stage::of(old, home));
+            EventList { fleet: after, bundle: name, events: &mut events }.compare(earlier, stage);
+        }
     }
-    log.events
+    for (name, bundle) in before.bundles().filter(|_| !old.names.ptr_eq(&new.names)) {
+        let stage = bundle.spec.home.filter(|_| new.named(name).is_none()).and_then(|home| Stage::of(old, home));
+        // The report that ends the removal of a bundle takes its journal along.
+        if let Some(last) = stage.and_then(|stage| stage.rollouts().rfind(|rollout| rollout.is_under_way())) {
+            let mut list = EventList { fleet: after, bundle: name, events: &mut events };
+            list.push(last, Step::Ended(Outcome::Succeeded), "finished; the bundle was removed", None);
+        }
+    }
+    events
 }
+
+/// One stage in one state.
+#[derive(Clone, Copy)]
+struct Stage<'a> {
+    delivery: &'a Delivery,
+    app: &'a Application,
+    record: &'a Record,
+    index: usize,
+}
+
+impl<'a> Stage<'a> {
+    fn of(delivery: &'a Delivery, Home { app, stage }: Home) -> Option<Self> {
+        let (record, app) = delivery.records.get(&app).zip(delivery.rules.applications.find(app))?;
+        Some(Self { delivery, app, record, index: stage })
+    }
+
+    fn rollouts(self) -> impl DoubleEndedIterator<Item = &'a Rollout> {
+        self.record.rollouts_of(self.index).map(Arc::as_ref)
+    }
+
+    fn notes(self, rollout: &Rollout) -> Option<&'a Notes> {
+        Some(self.record.releases.get(&rollout.release.filter(|_| !rollout.is_rollback())?)?)
+    }
+
+    fn label(self, rollout: &Rollout, wave: usize) -> String {
+        let declared = self.notes(rollout).and_then(|notes| notes.of_stage(self.index).zip(notes.waves.get(wave)));
+        declared.map_or_else(|| "its wave".into(), |(spec, group)| wave_label(&spec.policy, group))
+    }
+
+    fn is_paused(self) -> bool {
+        self.app.header.paused.contains(&self.index)
+    }
+
+    fn decided_by(self, acts: &[Act]) -> Option<&'a Actor> {
+        self.record.last_decision(self.index, acts).map(|decision| &decision.by)
+    }
+
+    /// The wave at which the rollout waits for a person.
+    fn awaited_wave(self, rollout: &Rollout) -> Option<usize> {
+        let release =
+            self.app.releases.find(rollout.release.filter(|_| rollout.is_under_way() && !rollout.is_rollback())?)?;
+        let mut waves = release.declaration.waves.iter().zip(&release.marks.waves);
+        let front = waves.position(|(wave, mark)| wave.stage == self.index && mark.progress != Progress::Passed)?;
+        let hold = hub_releases::clearance(&self.delivery.rules, self.app, release.number, front);
+        matches!(hold, Some(Hold::Approval | Hold::Stopped)).then_some(front)
+    }
+}
+
+/// A rollout, and the stage in the same state.
+type Version<'a> = (Stage<'a>, &'a Rollout);
 
 struct EventList<'a> {
     fleet: &'a Fleet,
     bundle: &'a str,
-    events: Vec<Event>,
+    events: &'a mut Vec<Event>,
 }
 
 impl EventList<'_> {
-    fn event(&self, rollout: &Rollout, text: &str, by: Option<&Attribution>) -> Event {
-        let noun = if rollout.is_rollback { "Rollback" } else { "Rollout" };
+    fn event(&self, rollout: &Rollout, step: Step, text: &str, by: Option<&Actor>) -> Event {
+        let (number, is_rollback) = (rollout.number, rollout.is_rollback());
         Event {
             kind: EventKind::Rollout,
-            message: format!("{noun} {} {text}", rollout.number),
+            message: format!("{} {number} {text}", if is_rollback { "Rollback" } else { "Rollout" }),
             source: source_of(self.bundle).into(),
             commit: rollout.commit.clone(),
             bundles: vec![self.bundle.into()],
-            actor: by.map_or(stored_text::HUB, |by| &by.actor).into(),
+            actor: by.map_or(stored_text::HUB, |by| &by.name).into(),
             reason: by.map(|by| by.reason.clone()).unwrap_or_default(),
+            rollout: Some(RolloutEvent { number, is_rollback, step }),
             ..Event::default()
         }
     }
 
-    fn push(&mut self, rollout: &Rollout, text: &str, by: Option<&Attribution>) {
-        self.events.push(self.event(rollout, text, by));
+    fn push(&mut self, rollout: &Rollout, step: Step, text: &str, by: Option<&Actor>) {
+        let event = self.event(rollout, step, text, by);
+        self.events.push(event);
     }
 
-    /// The entry may have ended the rollout before it replaced it. Its final state is then only in the bundle's history.
-    fn replaced(&mut self, rollout: &Rollout, next: Option<(&Bundle, &Rollout)>) {
-        let record =
-            next.and_then(|(bundle, _)| bundle.past.rollouts().back()).filter(|one| one.number == rollout.number);
-        if let Some(record) = record {
-            self.clusters_failed(Some(rollout), rollout, &record.failed);
-            match record.ending() {
-                Some(Ending::Superseded(Some(by))) if rollout.is_in_progress() => {
-                    self.push(rollout, "was superseded", Some(by));
+    fn compare(&mut self, earlier: Option<Stage<'_>>, stage: Stage<'_>) {
+        for rollout in stage.rollouts() {
+            let known = earlier
+                .and_then(|earlier| Some((earlier, &**earlier.record.rollouts.get(&(earlier.index, rollout.number))?)));
+            // After a regrouping, the journal can be that of another bundle.
+            let known = known.filter(|(_, known)| known.started_unix_millis == rollout.started_unix_millis);
+            let is_past = match known {
+                Some((_, known)) => known == rollout && !rollout.is_under_way(),
+                None => rollout.release.is_none() && rollout.rollback.as_ref().is_none_or(|own| own.from.is_none()),
+            };
+            if is_past || known.is_none() && rollout.is_idle() {
+                continue;
+            }
+            match known {
+                None => self.push(
+                    rollout,
+                    Step::Started,
+                    "started",
+                    rollout.rollback.as_ref().and_then(|own| own.by.as_ref()),
+                ),
+                Some((_, known)) if rollout.is_under_way() && !known.is_under_way() => {
+                    self.push(rollout, Step::Resumed, "resumed", stage.decided_by(&[Act::Retry, Act::Resume]));
                 }
-                _ => self.state_changed(rollout, &rollout.state, &record.state, record.unrestored),
+                Some(_) => {}
             }
-        }
-        let is_over = matches!(record.map_or(&rollout.state, |one| &one.state), State::Done | State::Aborted(_));
-        match next {
-            Some((bundle, next)) if next.is_rollback && !rollout.is_rollback => {
-                self.push(rollout, "is being rolled back", bundle.goals.pinned().as_ref().map(|(_, by)| by));
+            if rollout.is_under_way() || known.is_none_or(|(_, known)| known.is_under_way()) {
+                self.progressed(known, (stage, rollout));
             }
-            _ if is_over => {}
-            Some(_) => self.push(rollout, "was superseded", None),
-            None => self.push(rollout, "ended because the bundle or its rollout policy was removed", None),
-        }
-    }
-
-    fn progressed(&mut self, bundle: &Bundle, old: Option<&Rollout>, new: &Rollout) {
-        if old.is_some_and(|old| old.commit != new.commit) {
-            self.push(new, "continues with a newer commit", None);
-        }
-        for (index, by) in &new.approved {
-            if old.is_none_or(|old| !old.approved.contains_key(index)) {
-                let group = WaveGroup { wave: *index, group: String::new() };
-                self.push(new, &format!("was approved for {}", wave_name(new, &group)), Some(by));
-            }
-        }
-        if let Some(group) = &new.current {
-            let same_wave = old.filter(|old| old.current == new.current);
-            // A wave is entered before its approval and its maintenance window, but starts with its first assignment.
-            let has_started = |rollout: &Rollout| !rollout.moved.0.is_disjoint(&rollout.members.0);
-            if new.is_awaiting_approval() && !same_wave.is_some_and(Rollout::is_awaiting_approval) {
-                self.push(new, &format!("is waiting for approval of {}", wave_name(new, group)), None);
-            }
-            if has_started(new) && !same_wave.is_some_and(has_started) {
-                self.push(new, &format!("started {}", wave_name(new, group)), None);
-            }
-        }
-        if let Some(reason) = new.gate_without_data().filter(|_| old.and_then(Rollout::gate_without_data).is_none()) {
-            self.push(new, &format!("is held because {reason}"), None);
-        }
-        if old.map_or(!new.failed.is_empty(), |old| !new.failed.0.is_subset(&old.failed.0)) {
-            let failed = self.fleet.rollout_record(bundle, new, 0).failed;
-            self.clusters_failed(old, new, &failed);
-        }
-        let unrestored = if new.is_rollback { not_rolled_back(bundle).len() } else { 0 };
-        self.state_changed(new, old.map_or(&State::Running, |old| &old.state), &new.state, unrestored);
-    }
-
-    fn clusters_failed(&mut self, old: Option<&Rollout>, rollout: &Rollout, failed: &[FailedCluster]) {
-        for cluster in failed {
-            let number = self.fleet.clusters().get(&cluster.0).map(|known| known.number);
-            if !old.zip(number).is_some_and(|(old, number)| old.failed.contains(number)) {
-                let event = self.event(rollout, "failed", None);
-                let message = match cluster.cause().cause_first() {
-                    Some((cause, rest)) => {
-                        join("; ", &[&format!("{cause} ({})", cluster.0), &format!("{} there", event.message), &rest])
-                    }
-                    None => format!("{} in cluster {}: {}", event.message, cluster.0, cluster.reason()),
-                };
-                self.events.push(Event { message, cluster: cluster.0.clone(), ..event });
+            self.clusters_failed(known.map(|(_, known)| known), rollout);
+            if rollout.ending.as_ref() != known.and_then(|(_, known)| known.ending.as_ref()) {
+                self.ended((stage, rollout));
             }
         }
     }
 
-    fn state_changed(&mut self, rollout: &Rollout, old: &State, new: &State, unrestored: u64) {
-        match new {
-            _ if old == new => {}
-            State::Running => self.push(rollout, "resumed", None),
-            State::Failed(group) => self.push(rollout, &format!("failed in {}", wave_name(rollout, group)), None),
-            State::Paused(by) => self.push(rollout, "was paused", Some(by)),
-            State::Aborted(_) if new.is_refused() => {
-                self.push(rollout, "does not start, because its release is withdrawn", None);
+    fn progressed(&mut self, known: Option<Version<'_>>, (stage, rollout): Version<'_>) {
+        let Some(notes) = stage.notes(rollout) else { return };
+        let earlier = known.and_then(|(stage, known)| stage.notes(known));
+        let declared =
+            rollout.release.and_then(|number| stage.app.releases.find(number)).map(|own| &own.declaration.waves);
+        for given in
+            notes.approvals.iter().filter(|given| earlier.is_some_and(|notes| !notes.approvals.contains(given)))
+        {
+            if declared.and_then(|waves| waves.get(given.wave)).is_some_and(|wave| wave.stage == stage.index) {
+                let text = format!("was approved for {}", stage.label(rollout, given.wave));
+                self.push(rollout, Step::Approved, &text, Some(&given.by));
             }
-            State::Aborted(by) => self.push(rollout, "was aborted", Some(by)),
-            State::Done if unrestored > 0 => {
-                self.push(rollout, &format!("finished its waves; clusters not rolled back: {unrestored}"), None);
+        }
+        if stage.is_paused() != known.is_some_and(|(stage, _)| stage.is_paused()) {
+            match stage.is_paused() {
+                true => self.push(rollout, Step::Paused, "was paused", stage.decided_by(&[Act::Pause])),
+                false => self.push(rollout, Step::Resumed, "resumed", stage.decided_by(&[Act::Resume])),
             }
-            State::Done => self.push(rollout, "finished", None),
+        }
+        for wave in rollout.waves.iter().filter(|wave| known.is_none_or(|(_, known)| known.wave(wave.index).is_none()))
+        {
+            // A wave that the release does not change passes at once.
+            if wave.ended_unix_millis == 0 || wave.moved > 0 {
+                self.push(rollout, Step::WaveStarted, &format!("started {}", stage.label(rollout, wave.index)), None);
+            }
+        }
+        let awaited = stage.awaited_wave(rollout);
+        if let Some(wave) = awaited.filter(|_| awaited != known.and_then(|(stage, known)| stage.awaited_wave(known))) {
+            let text = format!("is waiting for approval of {}", stage.label(rollout, wave));
+            self.push(rollout, Step::AwaitingApproval, &text, None);
+        }
+        let is_new = known.is_none_or(|(_, known)| known.gate.is_none());
+        if let Some(gate) = rollout.gate.as_ref().filter(|gate| is_new && !gate.is_breached) {
+            self.push(rollout, Step::Held, &format!("is held because {}", gate.reason), None);
         }
     }
-}
 
-fn wave_name(rollout: &Rollout, group: &WaveGroup) -> String {
-    let is_named = rollout.policy.waves.get(group.wave as usize).is_some_and(|wave| wave.name.is_some());
-    let title = title(&rollout.policy, group);
-    if is_named { format!("wave \"{title}\"") } else { title }
+    fn clusters_failed(&mut self, known: Option<&Rollout>, rollout: &Rollout) {
+        let own = rollout.failed.iter().filter(|failed| failed.bundle == self.bundle);
+        for failed in
+            Vec::from_iter(own.filter(|failed| known.is_none_or(|known| known.failure_of(failed.cluster).is_none())))
+        {
+            let Some(cluster) = self.fleet.names().get(&failed.cluster) else { continue };
+            let event = self.event(rollout, Step::ClusterFailed, "failed", None);
+            let message = match failed.cause.cause_first() {
+                Some((cause, rest)) => {
+                    join("; ", &[&format!("{cause} ({cluster})"), &format!("{} there", event.message), &rest])
+                }
+                None => format!("{} in cluster {cluster}: {}", event.message, failed.cause),
+            };
+            self.events.push(Event { message, cluster: cluster.clone(), ..event });
+        }
+    }
+
+    fn ended(&mut self, (stage, rollout): Version<'_>) {
+        let Some(ending) = &rollout.ending else { return };
+        let unrestored = rollout.rollback.as_ref().map_or(0, |rollback| rollback.unrestored);
+        let (outcome, text, by) = match ending {
+            Ending::Completed if unrestored > 0 => {
+                (Outcome::Partial, format!("finished its waves; clusters not rolled back: {unrestored}"), None)
+            }
+            Ending::Completed if rollout.failed.is_empty() => (Outcome::Succeeded, "finished".into(), None),
+            Ending::Completed => {
+                let failed = rollout.failed.len() as u64 + rollout.failed_more;
+                (Outcome::Partial, format!("finished; failed clusters: {failed}"), None)
+            }
+            Ending::Failed { wave } => (Outcome::Failed, format!("failed in {}", stage.label(rollout, *wave)), None),
+            Ending::Aborted(by) => (Outcome::Aborted, "was aborted".into(), Some(by)),
+            Ending::RolledBack(by) => (Outcome::RolledBack, "is being rolled back".into(), Some(by)),
+            Ending::Superseded(by) => (Outcome::Superseded, "was superseded".into(), by.as_ref()),
+            Ending::Reverted => (Outcome::Withdrawn, "ended because Git no longer has its change".into(), None),
+            Ending::Withdrawn => {
+                (Outcome::Withdrawn, "ended because an earlier stage withdrew its release".into(), None)
+            }
+            Ending::Interrupted => {
+                (Outcome::Interrupted, "ended because the hub was restored or its bundles were regrouped".into(), None)
+            }
+        };
+        self.push(rollout, Step::Ended(outcome), &text, by);
+    }
 }

@@ -12,7 +12,9 @@ use hub_releases::policy::Stage;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+pub use super::actor::Actor;
 use super::bundle::{BundleId, Spec};
+use super::journal::{Journal, Rollout};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Record {
@@ -22,6 +24,7 @@ pub struct Record {
     /// For how long each place has been trying to start.
     pub starting: Stopwatch,
     pub releases: OrdMap<Number, Arc<Notes>>,
+    pub rollouts: Journal,
 }
 
 /// One release, in the terms of Git and of people.
@@ -34,17 +37,6 @@ pub struct Notes {
     pub approvals: Vec<Approval>,
     /// The latest other commands that named it, oldest first.
     pub decisions: Vec<Decision>,
-}
-
-/// Who gave a command.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Actor {
-    /// As in the audit log.
-    pub name: String,
-    /// The groups of a signed-in person. `None` for a certificate or a token.
-    pub groups: Option<Vec<String>>,
-    pub reason: String,
-    pub at_unix_millis: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +65,33 @@ pub enum Act {
     Expedite,
     Abort,
     RollBack,
+}
+
+impl Record {
+    /// The stage's rollouts and rollbacks, oldest first.
+    pub fn rollouts_of(&self, stage: Stage) -> impl DoubleEndedIterator<Item = &Arc<Rollout>> {
+        self.rollouts.range((stage, 0)..=(stage, u64::MAX)).map(|(_, rollout)| rollout)
+    }
+
+    /// The release's latest way through the stage. `None` before it arrives, and long after it has ended.
+    #[must_use]
+    pub fn rollout(&self, stage: Stage, release: Number) -> Option<&Arc<Rollout>> {
+        self.rollouts_of(stage).rfind(|rollout| rollout.release == Some(release) && !rollout.is_rollback())
+    }
+
+    /// Like [`Self::rollout`].
+    pub fn rollout_mut(&mut self, stage: Stage, release: Number) -> Option<&mut Rollout> {
+        let number = self.rollout(stage, release)?.number;
+        self.rollouts.get_mut(&(stage, number)).map(Arc::make_mut)
+    }
+
+    /// The latest command for the stage that is one of these, whichever release it named.
+    #[must_use]
+    pub fn last_decision(&self, stage: Stage, acts: &[Act]) -> Option<&Decision> {
+        let all = self.releases.values().flat_map(|notes| &notes.decisions);
+        all.filter(|decision| decision.stage == stage && acts.contains(&decision.act))
+            .max_by_key(|decision| decision.by.at_unix_millis)
+    }
 }
 
 impl Notes {

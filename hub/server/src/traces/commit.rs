@@ -118,9 +118,8 @@ impl CommitTrace {
 
     fn changed_bundles(&self, before: &Fleet, after: &Fleet) -> Vec<Delivery> {
         let prefix = format!("{}/", self.source);
-        let own = after.bundles().iter().filter(|(name, _)| name.starts_with(&prefix));
-        own.filter_map(|(name, bundle)| Delivery::between(name, before.bundles().get(name).map(|one| &**one), bundle))
-            .collect()
+        let own = after.bundles().filter(|(name, _)| name.starts_with(&prefix));
+        own.filter_map(|(name, bundle)| Delivery::between(before, name, bundle)).collect()
     }
 
     fn end_delivery(&mut self, delivery: &Delivery, outcome: Outcome, now: SystemTime, spans: &mut Vec<Span>) {

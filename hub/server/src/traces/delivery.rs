@@ -1,9 +1,12 @@
 //! Follows one commit's change to one bundle until the affected clusters have acknowledged it.
 
-use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, ClusterId, Column, Fleet, PairId};
+use std::sync::Arc;
+
+use hub_core::state::Fleet;
+use hub_delivery::facts::journal::{Ending, Rollout};
+use hub_delivery::facts::{Bundle, Pairs, Status};
+use hub_desired::goal::Pair;
 use hub_views::status::{Connection, StatusSource};
-use imbl::ordmap::DiffItem;
 
 use super::span::Outcome;
 use crate::status::StatusStore;
@@ -25,68 +28,64 @@ pub(super) struct Delivery {
     pub(super) clusters: usize,
     pub(super) acknowledged: usize,
     /// The other clusters, each with its new pair, or `None` if the bundle is removed from it.
-    pending: Vec<(u32, Option<PairId>)>,
-    /// A rollback from before the commit, which says nothing about it.
-    earlier_rollback: Option<u64>,
+    pending: Vec<(u32, Option<Pair>)>,
+    /// The bundle's last rollout or rollback before the commit. Those say nothing about it.
+    earlier_number: u64,
 }
 
 impl Delivery {
-    /// `None` if the bundle's goal is unchanged.
-    pub(super) fn between(name: &str, before: Option<&Bundle>, after: &Bundle) -> Option<Self> {
-        let empty = Column::new();
-        let changes = before.map_or(&empty, goal_from_git).diff(goal_from_git(after));
-        let pending: Vec<_> = changes
-            .map(|change| match change {
-                DiffItem::Add(cluster, pair) | DiffItem::Update { new: (cluster, pair), .. } => (*cluster, Some(*pair)),
-                DiffItem::Remove(cluster, _) => (*cluster, None),
-            })
-            .collect();
-        let (clusters, earlier_rollback) = (pending.len(), before.and_then(rollback_number));
-        (clusters > 0).then(|| Self { bundle: name.to_owned(), clusters, acknowledged: 0, pending, earlier_rollback })
+    /// `None` if the bundle's goal is unchanged. `before` lacks the commit.
+    pub(super) fn between(before: &Fleet, name: &str, bundle: &Bundle) -> Option<Self> {
+        let (former, none) = (before.bundle(name), Pairs::default());
+        let wanted = former.map_or(&none, |former| &former.wanted);
+        let changed =
+            wanted.differences(&bundle.wanted).into_iter().map(|cluster| (cluster, bundle.wanted.get(cluster)));
+        let pending = Vec::from_iter(changed.filter(|(cluster, pair)| wanted.get(*cluster) != *pair));
+        let earlier_number = former.and_then(|former| rollouts(before, former).last()).map_or(0, |last| last.number);
+        let clusters = pending.len();
+        (clusters > 0).then(|| Self { bundle: name.to_owned(), clusters, acknowledged: 0, pending, earlier_number })
     }
 
     /// Counts new acknowledgements, and returns the outcome once no more are expected.
     pub(super) fn observe(&mut self, fleet: &Fleet, commit: &str, spokes: &impl Spokes) -> Option<Outcome> {
         // A bundle leaves Fleet once every cluster has removed it.
         let removed = Bundle::default();
-        let bundle = fleet.bundles().get(&self.bundle).map_or(&removed, |bundle| &**bundle);
+        let bundle = fleet.bundle(&self.bundle).unwrap_or(&removed);
+        let since = Vec::from_iter(rollouts(fleet, bundle).filter(|rollout| rollout.number > self.earlier_number));
+        let own = since.iter().find(|rollout| rollout.commit == commit && !rollout.is_rollback());
         let connection = |cluster: u32| spokes.connection_of(fleet.names().get(&cluster)?);
         self.pending.retain(|(cluster, pair)| {
-            if bundle.assigned().get(cluster) != pair.as_ref() {
-                return bundle.goal().get(cluster) == pair.as_ref()
-                    || goal_from_git(bundle).get(cluster) == pair.as_ref();
+            if bundle.released(*cluster) != *pair {
+                return bundle.wanted.get(*cluster) == *pair || own.is_some_and(|rollout| rollout.is_under_way());
             }
-            let is_stored =
-                |generation: &u64| connection(*cluster).is_some_and(|one| one.acked_generation >= *generation);
-            // An assignment is confirmed by a report, which comes after the acknowledgement.
-            let is_acknowledged = bundle.reports.unconfirmed().get(cluster).is_none_or(is_stored);
+            let is_acknowledged = has_entries(bundle, *cluster, connection(*cluster).map(|own| own.acked_generation));
             self.acknowledged += usize::from(is_acknowledged);
             !is_acknowledged
         });
+        let is_stopped = own.is_some_and(|own| matches!(own.ending, Some(Ending::Failed { .. } | Ending::Aborted(_))));
         if self.acknowledged == self.clusters {
             Some(Outcome::Ok)
-        } else if self.has_failed(bundle, commit) {
+        } else if is_stopped || since.iter().any(|rollout| rollout.is_rollback()) {
             Some(Outcome::Failed)
         } else if self.pending.is_empty() {
             Some(Outcome::Superseded)
         } else {
-            let is_connected =
-                |(cluster, _): &(ClusterId, Option<PairId>)| connection(*cluster).is_some_and(|one| one.connected);
-            (!self.pending.iter().any(is_connected)).then_some(Outcome::Incomplete)
+            let mut connections = self.pending.iter().filter_map(|(cluster, _)| connection(*cluster));
+            (!connections.any(|own| own.connected)).then_some(Outcome::Incomplete)
         }
     }
-
-    fn has_failed(&self, bundle: &Bundle, commit: &str) -> bool {
-        let own = bundle.rollout.as_ref().filter(|rollout| rollout.commit == commit);
-        own.is_some_and(|rollout| matches!(rollout.state, State::Failed(_) | State::Aborted(_)))
-            || rollback_number(bundle).is_some_and(|number| Some(number) != self.earlier_rollback)
-    }
 }
 
-fn goal_from_git(bundle: &Bundle) -> &Column<PairId> {
-    bundle.goals.queued().as_ref().map_or(bundle.goal(), |queued| &queued.goal)
+/// Whether the spoke has stored the bundle's entries. A report shows that too.
+fn has_entries(bundle: &Bundle, cluster: u32, acked_generation: Option<u64>) -> bool {
+    bundle.entries.values().all(|entries| {
+        let mut statuses = entries.status.iter();
+        entries.generations.get(&cluster).copied() <= acked_generation
+            || statuses.any(|(status, clusters)| matches!(status, Status::Sync(_)) && clusters.contains(cluster))
+    })
 }
 
-fn rollback_number(bundle: &Bundle) -> Option<u64> {
-    bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback).map(|rollout| rollout.number)
+fn rollouts<'a>(fleet: &'a Fleet, bundle: &Bundle) -> impl Iterator<Item = &'a Arc<Rollout>> + use<'a> {
+    let stage = bundle.spec.home.and_then(|home| Some((fleet.delivery().records.get(&home.app)?, home.stage)));
+    stage.into_iter().flat_map(|(record, stage)| record.rollouts_of(stage))
 }

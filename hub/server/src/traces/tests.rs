@@ -1,10 +1,10 @@
 //! Tests how traces end, on constructed states.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Fleet, Head, PairId, Source, StoredBundle};
-use hub_desired::source::catalog::spec::RolloutPolicySpec;
-use hub_desired::waves::WaveGroup;
+use hub_core::state::{Fleet, Head, Source};
+use hub_delivery::facts::journal::{Ending, Rollback, Rollout};
+use hub_delivery::facts::{Bundle, Delivery, Entries, Home, Pairs, Record, Spec};
+use hub_desired::goal::Pair;
 use hub_views::status::Connection;
 use proto_model::Digest;
 
@@ -25,24 +25,34 @@ impl Spokes for Acked {
 }
 
 /// A bundle whose goal is `pair` in clusters 0 and 1, and that has assigned it to the first `assigned` of them.
-fn bundle(pair: u32, assigned: u32) -> Bundle {
-    let pair: PairId = serde_json::from_value(pair.into()).unwrap();
-    Bundle::from(StoredBundle {
-        goal: (0..2_u32).map(|cluster| (cluster, pair)).collect(),
-        assigned: (0..assigned).map(|cluster| (cluster, pair)).collect(),
-        unconfirmed: (0..assigned).map(|cluster| (cluster, GENERATION)).collect(),
-        ..Bundle::new().into()
-    })
+fn bundle(pair: u8, assigned: u32) -> Bundle {
+    let pair = Pair { variant: Digest::of(&[pair]), ..hub_delivery::facts::unrendered() };
+    let pairs = |count: u32| Pairs::from_iter([(pair, (0..count).collect())]);
+    let generations = (0..assigned).map(|cluster| (cluster, GENERATION)).collect();
+    let entries = Entries { released: pairs(assigned), generations, ..Entries::default() };
+    Bundle { wanted: pairs(2), entries: imbl::OrdMap::unit("any".into(), entries), ..Bundle::default() }
 }
 
 fn state(commit: &str, bundles: impl IntoIterator<Item = Bundle>) -> FleetState {
+    state_with(commit, bundles, None)
+}
+
+/// The bundles are one stage, whose journal has the rollout.
+fn state_with(commit: &str, bundles: impl IntoIterator<Item = Bundle>, rollout: Option<Rollout>) -> FleetState {
+    let mut delivery = Delivery::default();
+    for (id, bundle) in (0..).zip(bundles) {
+        let spec = Spec { name: format!("main/b{id}"), home: Some(Home { app: 1, stage: 0 }), ..Spec::default() };
+        delivery.names.insert(spec.name.clone(), id);
+        delivery.bundles.insert(id, Arc::new(Bundle { spec: Arc::new(spec), ..bundle }));
+    }
+    let rollouts = rollout.into_iter().map(|rollout| ((0_usize, rollout.number), Arc::new(rollout))).collect();
+    delivery.records.insert(1, Record { rollouts, ..Record::default() });
     let mut fleet = Fleet::new("hub");
     let (catalog, defects) = (Digest::default(), Digest::default());
     let head = Head { commit: commit.into(), catalog, defects, gap: None, at_unix_millis: 0 };
     fleet.edit_for_test().sources.insert("main".into(), Source { head: Some(head), ..Source::default() });
     fleet.edit_for_test().names = (0..2_u32).map(|cluster| (cluster, format!("c{cluster}"))).collect();
-    fleet.edit_for_test().bundles =
-        bundles.into_iter().enumerate().map(|(at, one)| (format!("main/b{at}"), Arc::new(one))).collect();
+    let fleet = fleet.with_delivery(delivery);
     FleetState::of(&Applied { index: 1, machine: Arc::new(FleetMachine::new(crate::storage::State::Current(fleet))) })
 }
 
@@ -100,11 +110,10 @@ fn offline_clusters_are_not_waited_for() {
 
 #[test]
 fn failed_rollout_and_rollback_fail_the_trace() {
-    let running = Rollout::new(2, Digest::default(), Digest::default(), RolloutPolicySpec::built_in());
-    let failed = Rollout { commit: "b".into(), state: State::Failed(WaveGroup::default()), ..running.clone() };
-    for rollout in [failed, Rollout { is_rollback: true, ..running }] {
-        let bundle = Bundle { rollout: Some(Arc::new(rollout)), ..bundle(2, 1) };
-        let spans = ended(&mut tracing(&["b"]), &state("b", [bundle]), Some(GENERATION));
+    let running = Rollout { number: 2, ..Rollout::default() };
+    let failed = Rollout { commit: "b".into(), ending: Some(Ending::Failed { wave: 0 }), ..running.clone() };
+    for rollout in [failed, Rollout { rollback: Some(Rollback::default()), ..running }] {
+        let spans = ended(&mut tracing(&["b"]), &state_with("b", [bundle(2, 1)], Some(rollout)), Some(GENERATION));
         assert_eq!(spans, ["b publish ok", "b deliver failed", "b commit failed"]);
     }
 }

@@ -2,13 +2,15 @@
 //!
 //! **Invariant:** a commit is pending only before its first outcome, so a cluster that disconnects later changes nothing.
 
-use hub_core::state::notifications::{Change, Phase, ReportedStatuses, StatusState, Subject};
-use hub_core::state::{Bundle, Fleet, Source};
+use hub_core::state::notifications::{Change, ReportedStatuses, StatusState, Subject};
+use hub_core::state::{Fleet, Source};
+use hub_delivery::facts::journal::Ending;
 
 use super::subscriptions::Subscription;
-use super::{Scan, queue, rollouts};
+use super::{Scan, queue};
 use crate::limits;
-use crate::status::{CommitQuery, CommitState, commit_status};
+use crate::status::bundle_stage::BundleStage;
+use crate::status::commit::{CommitQuery, CommitState, commit_status_in};
 
 const PENDING: &str = "deployment in progress";
 
@@ -44,7 +46,7 @@ fn advance(scan: &Scan<'_>, (name, source): (&String, &Source), subscription: &S
     let receiver = &subscription.spec.receiver;
     let last = scan.fleet.notifications().statuses.get(&key).filter(|last| last.receiver == *receiver);
     let mut statuses = Statuses { key: &key, receiver, changes: Vec::new() };
-    let outcome = |commit: &str| outcome(scan, (name, source), subscription, commit);
+    let outcome = |commit: &str| outcome(scan, name, subscription, commit);
     let mut superseded = last.map(|last| last.superseded.clone()).unwrap_or_default();
     let (commits_max, secs_max) = pending_limits(scan.fleet, name, subscription);
     let mut unreported = Vec::new();
@@ -95,16 +97,14 @@ fn advance(scan: &Scan<'_>, (name, source): (&String, &Source), subscription: &S
 /// The result of `drover wait`, with its cause; `None` while that would keep waiting.
 fn outcome(
     scan: &Scan<'_>,
-    (name, source): (&String, &Source),
+    name: &str,
     Subscription { spec, .. }: &Subscription,
     commit: &str,
 ) -> Option<(StatusState, String)> {
     // Other sources can follow the same branch. Their bundles are not this subscription's to see.
-    let sources = imbl::OrdMap::unit(name.clone(), source.clone());
-    let fleet = scan.fleet.restricted_to(sources, scan.fleet.bundles().clone());
     let (bundles, max_offline) = (spec.bundles.iter().cloned().collect(), spec.max_offline.unwrap_or(0).into());
     let query = CommitQuery { commit: commit.into(), bundles, max_offline, ..CommitQuery::default() };
-    match commit_status(&fleet, scan.replica, scan.read_defects, &query) {
+    match commit_status_in(scan.fleet, name, scan.replica, scan.read_defects, &query) {
         Ok(status) => match status.state {
             CommitState::Succeeded => Some((StatusState::Success, status.message.into())),
             CommitState::Failed => Some((StatusState::Failure, status.message.into())),
@@ -114,14 +114,11 @@ fn outcome(
     }
 }
 
-fn selected<'a>(
-    fleet: &'a Fleet,
-    source: &str,
-    subscription: &Subscription,
-) -> impl Iterator<Item = (&'a str, &'a Bundle)> {
+fn selected<'a>(fleet: &'a Fleet, source: &str, subscription: &Subscription) -> impl Iterator<Item = BundleStage<'a>> {
     let prefix = format!("{source}/");
-    let own = fleet.bundles().range(prefix.clone()..).take_while(move |(name, _)| name.starts_with(&prefix));
-    own.filter(move |(name, _)| subscription.spec.selects_bundle(name)).map(|(name, bundle)| (name.as_str(), &**bundle))
+    let own =
+        fleet.bundles().filter(move |(name, _)| name.starts_with(&prefix) && subscription.spec.selects_bundle(name));
+    own.filter_map(|(name, _)| BundleStage::of(fleet.delivery(), name))
 }
 
 /// The commits before the head that have a bundle's newest release, if that has been rolled back.
@@ -131,16 +128,12 @@ fn sharing_release<'a>(
     source: &'a Source,
     subscription: &Subscription,
 ) -> impl Iterator<Item = &'a String> + use<'a> {
-    let undone = selected(fleet, name, subscription).filter_map(|(_, bundle)| {
-        let mut records = fleet.rollout_records(bundle);
-        records.retain(|record| !record.state.is_refused());
-        let last = records.iter().rfind(|record| !record.is_rollback)?;
-        let first = records.iter().position(|record| {
-            !record.is_rollback && record.release == last.release && record.revision == last.revision
-        })?;
-        let commit = &records.get(first)?.commit;
-        let was_undone = records.iter().skip(first).any(|record| record.is_rollback);
-        source.heads.iter().rposition(|head| was_undone && head == commit)
+    let undone = selected(fleet, name, subscription).filter_map(|stage| {
+        let all = || stage.record.rollouts_of(stage.stage);
+        let last = all().rfind(|record| !record.is_rollback() && !record.is_idle())?;
+        let first = all().find(|record| !record.is_rollback() && record.release == last.release)?;
+        let was_undone = all().any(|record| record.is_rollback() && record.number > first.number);
+        source.heads.iter().rposition(|head| was_undone && *head == first.commit)
     });
     let earlier = source.heads.len().saturating_sub(1);
     source.heads.iter().take(earlier).skip(undone.min().unwrap_or(earlier))
@@ -148,15 +141,16 @@ fn sharing_release<'a>(
 
 /// How many commits before the head can stay pending, and for how long. A stage deploys such commits as a rule.
 fn pending_limits(fleet: &Fleet, source: &str, subscription: &Subscription) -> (usize, u64) {
-    match selected(fleet, source, subscription).any(|(_, bundle)| bundle.goals.stage().is_some()) {
+    match selected(fleet, source, subscription).any(|stage| stage.bundle.spec.promoted_from.is_some()) {
         true => (limits::STAGED_PENDING_COMMITS_MAX, limits::STAGED_PENDING_SECS_MAX),
         false => (limits::SUPERSEDED_PENDING_COMMITS_MAX, limits::SUPERSEDED_PENDING_SECS_MAX),
     }
 }
 
 fn has_stopped_rollout(fleet: &Fleet, source: &str, subscription: &Subscription) -> bool {
-    let mut rollouts = selected(fleet, source, subscription).filter_map(|(_, bundle)| rollouts::current(fleet, bundle));
-    rollouts.any(|rollout| rollout.is_rollback || matches!(rollout.phase, Phase::Failed | Phase::Aborted))
+    let mut last =
+        selected(fleet, source, subscription).filter_map(|stage| stage.record.rollouts_of(stage.stage).next_back());
+    last.any(|last| last.is_rollback() || matches!(last.ending, Some(Ending::Failed { .. } | Ending::Aborted(_))))
 }
 
 struct Statuses<'a> {

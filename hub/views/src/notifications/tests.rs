@@ -1,4 +1,4 @@
-//! Tests of declarations, permissions, requests and responses. `status::commit_tests` tests the scan.
+//! Tests of declarations, permissions, requests and responses. `scan_tests` has those of the scan.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::sync::Arc;

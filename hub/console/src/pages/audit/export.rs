@@ -74,5 +74,9 @@ fn to_json(event: &Event) -> Json {
         "clusters": event.clusters,
         "state": or_null(&event.state),
         "flapping_clusters": event.flapping_clusters,
+        "rollout": (event.rollout > 0).then_some(event.rollout),
+        "is_rollback": event.is_rollback,
+        "type": or_null(&event.r#type),
+        "result": or_null(&event.result),
     })
 }

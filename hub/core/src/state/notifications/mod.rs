@@ -50,19 +50,22 @@ pub struct ReportedSource {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReportedRollout {
-    /// 0 for a bundle that updates all clusters at once.
+    /// 0 in the state of 0.5.0 for a bundle that updated all clusters at once.
     pub number: u64,
     pub commit: String,
     pub is_rollback: bool,
     pub phase: Phase,
     /// Whether a rollout has started whose end is still to be reported.
     pub is_open: bool,
-    /// Set for a bundle that updates all clusters at once.
+    /// Only 0.5.0 has set it, together with the number 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub goal: Option<ReportedGoal>,
+    /// The bundle's rollouts with lower numbers that can still have events.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<ReportedRollout>,
 }
 
-/// Enough of a goal to tell changed content from a cluster that joined or left.
+/// Nothing uses its fields any more, but a stored state can have them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReportedGoal {
@@ -82,7 +85,7 @@ pub enum Phase {
     Paused,
     /// It may have broken another bundle.
     Suspected,
-    /// An earlier stage or metric gate has failed since it passed.
+    /// It is failing in the stage before.
     Lapsed,
     Failed,
     Aborted,

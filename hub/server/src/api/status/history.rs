@@ -143,7 +143,7 @@ fn resolve_bundles(
         return Ok(BTreeSet::new());
     }
     let mut known = reader.bundles()?;
-    known.extend(fleet.bundles().keys().cloned());
+    known.extend(fleet.bundles().map(|(name, _)| name.to_owned()));
     known.retain(|name| visible.is_none_or(|visible| visible.has_bundle(fleet, name)));
     let resolve = |name: &String| {
         let is_named = |full: &&String| *full == name || full.split_once('/').is_some_and(|(_, short)| short == name);

@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 
 use hub_core::history::{Assigned, ClusterChange, Event, EventKind, HOUR_MILLIS, Record, Segment, Span, Wanted};
-use hub_core::publish::{self, DesiredBundle};
+use hub_core::publish;
 use hub_core::state::Fleet;
-use hub_core::state::command::{
-    BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest,
-};
+use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, Publish};
+use hub_delivery::facts::Actor;
+use hub_delivery::{BodyKind, Cache, Circumstances, Delivery, Desired, Head, Inputs, Library, SourceGoals, Verb};
 use hub_desired::goal::{Bits, Pair};
-use proto_model::{Digest, Health, Sync};
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use proto_model::variant::Settings;
+use proto_model::{Health, Report, Sync, Variables, Variant};
 use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use tempfile::TempDir;
 
@@ -23,6 +25,8 @@ const WEB: &str = "main/web";
 struct Machine {
     fleet: Fleet,
     journal: Journal,
+    /// It keeps the bodies too.
+    cache: std::rc::Rc<Cache>,
 }
 
 impl Machine {
@@ -35,17 +39,25 @@ impl Machine {
     }
 
     fn at(fleet: &Fleet) -> Self {
-        Self { fleet: fleet.clone(), journal: Journal::new(&State::Current(fleet.clone())) }
+        Self { fleet: fleet.clone(), journal: Journal::new(&State::Current(fleet.clone())), cache: Default::default() }
     }
 
     /// Returns the time of the entry.
     fn apply(&mut self, commands: Vec<Command>) -> u64 {
-        let entry =
-            Entry { parent: self.fleet.revision(), at_unix_millis: self.fleet.at_unix_millis() + 1_000, commands };
-        let entry = self.fleet.decide(entry);
+        self.decide(commands, |_, _| {})
+    }
+
+    /// The record has no rollout events, so that each entry is one event.
+    fn decide(&mut self, commands: Vec<Command>, decide: impl FnOnce(&mut Delivery, Library<'_>)) -> u64 {
         let before = self.fleet.clone();
+        let entry = Entry { parent: before.revision(), at_unix_millis: before.at_unix_millis() + 1_000, commands };
+        let mut delivery = before.delivery().clone();
+        decide(&mut delivery, Library { bodies: &BTreeMap::new(), cache: &self.cache });
+        delivery.note_rollouts(before.delivery(), entry.at_unix_millis, &|_, _| None);
         self.fleet.apply(&entry).unwrap();
-        let record = hub_core::history::derive(&before, &entry, &self.fleet);
+        self.fleet = self.fleet.with_delivery(delivery);
+        let mut record = hub_core::history::derive(&before, &entry, &self.fleet);
+        record.iter_mut().for_each(|record| record.events.retain(|event| event.kind != EventKind::Rollout));
         self.journal.record(record, &State::Current(self.fleet.clone()));
         entry.at_unix_millis
     }
@@ -57,22 +69,56 @@ impl Machine {
 
     /// Publishes a commit and assigns it to one cluster.
     fn deploy(&mut self, commit: &str, cluster: &str) -> u64 {
-        let pair = Pair { variant: Digest::of(commit.as_bytes()), variables: Digest::default() };
-        let goal = vec![(pair, self.fleet.names().keys().copied().collect())];
-        let bundles = [(WEB.to_owned(), DesiredBundle { goal, ..DesiredBundle::default() })].into();
-        let head = publish::Head { source: "main".into(), commit: commit.into(), bundles, ..publish::Head::default() };
-        let mut commands = publish::publish(&self.fleet, &head);
-        let clusters = Bits([self.fleet.clusters()[cluster].number].into());
-        commands.push(Command::Move(BundleMoves { bundle: WEB.into(), clusters, ..BundleMoves::default() }));
-        self.apply(commands)
+        let (labels, managed) = (self.fleet.labels(), self.fleet.names().keys().copied().collect());
+        let online = [self.fleet.clusters()[cluster].number];
+        let now =
+            Circumstances { managed, online: online.into(), connected: online.into(), ..Circumstances::default() };
+        let publish = Publish { source: "main".into(), commit: commit.into(), ..Publish::default() };
+        self.decide(vec![Command::Publish(publish)], |delivery, library| {
+            let settings = Settings { namespace: Some(commit.into()), ..Settings::default() };
+            let variant = library.add(BodyKind::Variant, Variant { settings, objects: Vec::new() }.encode());
+            let desired = Desired {
+                wanted: [(Pair { variant, variables: Variables::default().digest() }, now.managed.clone())]
+                    .into_iter()
+                    .collect(),
+                inputs: Inputs { is_edited: true, ..Inputs::default() },
+                policy: Arc::new(RolloutPolicySpec::single_wave()),
+                ..Desired::default()
+            };
+            let goals = &SourceGoals { bundles: [(WEB.to_owned(), desired)].into(), ..SourceGoals::default() };
+            delivery.publish(
+                library,
+                Head { source: "main", commit, goals, gap: None, labels: &labels, permitted_policies: None },
+            );
+            // No spoke reports, so nothing else ends an earlier rollout, or the hold of a restore.
+            for verb in [Verb::Resume, Verb::Supersede] {
+                delivery.command(WEB, &verb, &Actor::default()).unwrap();
+            }
+            delivery.plan(library, &now);
+        })
     }
 
     /// Makes cluster `a` report Degraded and Healthy in turn.
     fn flap(&mut self, reports: usize) {
+        let pair = self.fleet.bundle(WEB).unwrap().released(0).unwrap();
         for health in [Health::Degraded, Health::Healthy].into_iter().cycle().take(reports) {
-            let status = Some(Observed(Sync::Applied, health, 0));
-            let items = vec![Observation { cluster: 0, bundle: 0, generation: u64::MAX, status }];
-            self.apply(vec![Command::Observe(Observations { bundles: vec![WEB.into()], items })]);
+            let report = Report {
+                bundle: WEB.into(),
+                generation: u64::MAX,
+                variant: Some(pair.variant),
+                variables: pair.variables,
+                sync: Sync::Applied,
+                health,
+                drifted: false,
+                suspended: false,
+                installed: true,
+                objects: 0,
+                problems: Vec::new(),
+                problems_more: 0,
+                release: Default::default(),
+                since_unix_millis: 0,
+            };
+            self.decide(vec![Command::Pass(1)], |delivery, _| delivery.report(0, &report));
         }
     }
 
@@ -80,12 +126,14 @@ impl Machine {
         let action = OperatorAction::RemoveCluster(cluster.into());
         let request = OperatorRequest {
             groups: Vec::new(),
+            answer: None,
             request: "r".into(),
             actor: "ada".into(),
             reason: String::new(),
             action,
         };
-        self.apply(vec![Command::Operator(request)])
+        let number = self.fleet.clusters()[cluster].number;
+        self.decide(vec![Command::Operator(request)], |delivery, library| delivery.forget_cluster(library, number))
     }
 
     fn write(&self, store: &Store) {
@@ -165,7 +213,7 @@ fn follows_a_name_through_removal_and_a_number_through_a_restore() {
     machine.apply(vec![Command::Pass(1)]);
     machine.write(&store);
 
-    let mut restored = Machine::at(&backup.recovered(60_000));
+    let mut restored = Machine { cache: machine.cache.clone(), ..Machine::at(&backup.recovered(60_000)) };
     restored.declare(&["a", "b", "z"]);
     assert_eq!(restored.fleet.clusters()["z"].number, machine.fleet.clusters()["a"].number);
     let third = restored.deploy("c3", "z");
@@ -185,7 +233,7 @@ fn fills_gaps_from_a_peer() {
     for number in 1..=limits::HISTORY_SYNC_RECORDS_MAX + 1 {
         machine.deploy(&format!("c{number}"), "a");
     }
-    let mut from_snapshot = Machine::at(&machine.fleet);
+    let mut from_snapshot = Machine { cache: machine.cache.clone(), ..Machine::at(&machine.fleet) };
     machine.deploy("last", "a");
     machine.write(&peer);
     from_snapshot.deploy("last", "a");

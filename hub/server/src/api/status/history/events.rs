@@ -161,6 +161,7 @@ fn wire_kind(kind: EventKind) -> Kind {
 }
 
 fn to_wire(fleet: &Fleet, id: String, event: Event) -> wire::Event {
+    let rollout = event.rollout;
     let Event { at_unix_millis, kind, message, source, commit, bundles, cluster, actor, reason, push, .. } = event;
     let commits = push.commits.into_iter().map(|PushedCommit { id, author, subject, unix_secs }| wire::Commit {
         source: source.clone(),
@@ -184,6 +185,10 @@ fn to_wire(fleet: &Fleet, id: String, event: Event) -> wire::Event {
         cluster,
         actor,
         reason,
+        rollout: rollout.map_or(0, |own| own.number),
+        is_rollback: rollout.is_some_and(|own| own.is_rollback),
+        r#type: rollout.map(|own| own.step.name()).unwrap_or_default().into(),
+        result: rollout.and_then(|own| own.step.result()).unwrap_or_default().into(),
         ..wire::Event::default()
     }
 }
