@@ -79,12 +79,12 @@ async function approvesOnlyTheCommitOnScreen(page, viewer) {
 
   const newer = await release("<b>three</b>", SUBJECT);
   await ask({ supersede: "web", by: newer });
-  await see(page, "#obstacle", "The rollout has changed");
+  // The approval stays that of the commit on screen.
+  const review = page.url();
+  await see(page, "#facts", seen);
   assert.equal(await page.locator(":focus").inputValue(), "half a reas");
-  assert.ok(await page.getByRole("button", { name: "Approve" }).isDisabled());
-  assert.equal(await forceSubmit(page), 409);
 
-  await link(page, "Review the current state").click();
+  await visit(page, "/rollouts/main/web");
   await see(page, "#header", `${newer} ${SUBJECT}`);
   await see(page, ".stage", /<i>rest<\/i>\s*Awaiting approval/);
   await see(page, "#changes del", "one");
@@ -104,6 +104,12 @@ async function approvesOnlyTheCommitOnScreen(page, viewer) {
   await confirm(page, "Approve", REASON);
   await see(page, "#header .badge", "Succeeded");
   await see(page, ".stage", `Approved by user:ann@example.com: ${REASON}`);
+
+  await visit(page, review);
+  await see(page, "#obstacle", "The rollout has changed");
+  assert.ok(await page.getByRole("button", { name: "Approve" }).isDisabled());
+  assert.equal(await forceSubmit(page), 409);
+  await link(page, "Review the current state").click();
 }
 
 /** @param {Page} page @param {string} first the commit for the clusters that the early attempt was never cleared for */
@@ -119,13 +125,15 @@ async function rollsBack(page, first) {
   await see(page, "#commits", new RegExp(`${first} The first commit\\s*2 clusters`));
   await see(page, "#commits", /An early attempt\s*1 cluster/);
   await checkPage(page);
-  await link(page, "Unpin").click();
-  await confirm(page, "Unpin", "Fixed");
 }
 
 /** @param {Page} page */
 async function pausesAndResumes(page) {
   const commit = await release("four", "Another attempt");
+  await visit(page, "/rollouts/main/web");
+  await see(page, "#notices", `commit ${commit} does not revert it`);
+  await link(page, "Unpin").click();
+  await confirm(page, "Unpin", "Fixed");
   await see(page, "#header", commit);
   await link(page, "Pause").click();
   await confirm(page, "Pause", "Not today");

@@ -84,13 +84,14 @@ export async function fetchesASource(page, viewer) {
 }
 
 /**
- * Gives `web` a second wave that soaks for an hour, so that a newer commit is queued. Its version "broken" is Degraded.
+ * Gives `web` a second wave that soaks for an hour, so that the third commit in a row is queued.
+ * Its version "broken" is Degraded.
  * @param {string} deadline
  */
 function useSlowPolicy(deadline) {
   const live = { matchLabels: { tier: "live" } };
   const waves = [
-    { name: "canary", selector: { matchLabels: { canary: "true" } } },
+    { name: "canary", selector: { matchLabels: { canary: "true" } }, soak: "0s" },
     { name: "us", selector: { matchLabels: { tier: "live", region: "us" } }, soak: "1h" },
     { name: "rest", selector: live, approval: "required" },
   ];
@@ -112,9 +113,15 @@ export async function steersARollout(page) {
   await confirm(page, "Abort", "Wrong build");
   await see(page, "#header .badge", "Aborted");
   await useSlowPolicy("15m");
-  await release("five", "Raise the limits");
+  const stopped = await release("five", "Raise the limits");
+  await see(page, "#notices", `commit ${stopped} does not revert it`);
+  await ask({ drover: ["rollout", "approve", "web"] });
   await see(page, ".stage", "Soaking");
-  const queued = await release("six", "Fix the limits");
+  const overtaking = await release("six", "Raise them further");
+  await see(page, "#header", overtaking);
+  await see(page, ".stage", "Soaking");
+  const queued = await release("seven", "Fix the limits");
+  await see(page, "#notices", `Earlier commit ${overtaking}`);
   await link(page, "Supersede").click();
   await see(page, "#facts", new RegExp(`Queued\\s*${queued}`));
   await confirm(page, "Supersede", "The fix is urgent");
@@ -134,7 +141,7 @@ export async function steersARollout(page) {
   await ask({ supersede: "web", by: await release("broken", "Rewrite the checkout") });
   await see(page, "#header .badge", "Failed");
   const offered = await page.locator("#header .actions a").allTextContents();
-  assert.deepEqual(offered, ["Roll back", "Abort", "Retry", "Skip a cluster", "Resume", "Expedite"]);
+  assert.deepEqual(offered, ["Roll back", "Abort", "Retry", "Skip a cluster", "Resume"]);
   assert.deepEqual(await page.locator("#header .primary").allTextContents(), ["Roll back"]);
   await checkPage(page);
   await link(page, "Skip canary").click();

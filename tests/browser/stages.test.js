@@ -1,5 +1,5 @@
 // Promotes a commit and ships a hotfix from the Stages page. tests/wire/tests/wire/stages.rs runs the fleet: production
-// awaits approval for v2, v3 is eligible, and the staging cluster is offline.
+// awaits approval for v3, v2 is eligible, and the staging cluster is offline.
 
 import assert from "node:assert/strict";
 import { STEP_MILLIS, ask, input, withBrowser } from "./harness.js";
@@ -26,18 +26,18 @@ async function showsTheStagesSideBySide(page) {
   await ask({ commit: 4 });
   await see(page, '[data-key="main/web-dev"]', /v4<.b>Proven/);
   await see(page, `${PRODUCTION} .running`, /Started.*Healthy/);
-  await see(page, PRODUCTION, /Awaiting approval.*v2<.*v4<.b>Waiting.*v3<.b>Next/);
+  await see(page, PRODUCTION, /Awaiting approval.*v3<.*v4<.b>Waiting.*v2<.b>Eligible/);
   await checkPage(page);
 }
 
 /** @param {Page} page */
 async function promotes(page) {
   await page.locator(PRODUCTION).getByRole("link", { name: "Promote" }).click();
-  await see(page, "#details", /v1 on.*v3 on/s);
+  await see(page, "#details", /v1 on.*v2 on/s);
   await checkPage(page);
   const review = page.url();
   await confirm(page, "Promote", "tested");
-  await see(page, PRODUCTION, /v3<.b>Proven/);
+  await page.locator(PRODUCTION).getByRole("link", { name: "Promote" }).waitFor({ state: "detached" });
   await visit(page, review);
   await see(page, "#obstacle", "The commit has started");
   assert.ok(await page.getByRole("button", { name: "Promote" }).isDisabled());
@@ -48,7 +48,7 @@ async function shipsAHotfix(page) {
   await visit(page, "/rollouts/main/web-prod");
   await page.getByRole("link", { name: "See the stages" }).click();
   await page.locator(PRODUCTION).getByRole("link", { name: "Hotfix" }).click();
-  await see(page, "#details", /v3 on.*v4 on/s);
+  await see(page, "#details", /v[12] on.*v4 on/s);
   await confirm(page, "Start the hotfix", "<i>INC-412</i>");
   await see(page, PRODUCTION, /Hotfix by .*<i>INC-412/);
   await page.getByRole("link", { name: "Review the rollout" }).click();

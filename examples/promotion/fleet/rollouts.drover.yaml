@@ -3,7 +3,7 @@ apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
 metadata: {name: dev}
 spec:
-  waves: [{name: all}]
+  waves: [{name: all, soak: 0s}]
 ---
 apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy

@@ -77,13 +77,11 @@ fn history_has_the_states_of_rollout_list_and_no_row_for_a_blocked_retry() {
     let (good, bad) = (past(1, "a", RolloutPhase::Done), past(2, "b", RolloutPhase::Failed));
     let running = past(2, "b", RolloutPhase::Running);
     assert_eq!(shown(RolloutState::AwaitingApproval, &[&good, &running]), "awaiting approval, succeeded");
-    assert_eq!(shown(RolloutState::Succeeded, &[&good, &bad]), "failed, succeeded", "Git has reverted it");
+    let bad = wire::PastRollout { undone_by: 3, ..bad };
     let back = wire::PastRollout { is_rollback: true, ..past(3, "a", RolloutPhase::Done) };
     let partial = wire::PastRollout { not_rolled_back: 1, ..back.clone() };
     assert_eq!(shown(RolloutState::RollingBack, &[&bad, &partial]), "restoring, not rolled back in 1 cluster");
-    let stopped_by = Some(wire::Attribution { actor: "drover-hub".into(), reason: String::new() });
-    let retry = wire::PastRollout { stopped_by, ..past(4, "b", RolloutPhase::Aborted) };
-    assert_eq!(shown(RolloutState::RolledBack, &[&good, &bad, &back, &retry]), "restored, rolled back, succeeded");
-    let fix = past(5, "c", RolloutPhase::Done);
-    assert_eq!(shown(RolloutState::Succeeded, &[&bad, &back, &retry, &fix]), "succeeded, restored, rolled back");
+    assert_eq!(shown(RolloutState::RolledBack, &[&good, &bad, &back]), "restored, rolled back, succeeded");
+    let fix = past(4, "c", RolloutPhase::Done);
+    assert_eq!(shown(RolloutState::Succeeded, &[&bad, &back, &fix]), "succeeded, restored, rolled back");
 }

@@ -53,7 +53,15 @@ fn running_rollout() -> rollout::Rollout {
         healthy: 19,
         failed: 1,
         waves: vec![canary, night, wave("rest", "pending", 10, 0)],
-        has_queued: true,
+        earlier: vec![rollout::EarlierRollout {
+            number: 6,
+            commit: OLD.into(),
+            status: Some("running".into()),
+            message: Some("wave \"rest\" is soaking for 5m".into()),
+            wave: "rest".into(),
+            healthy: 49,
+            failed: 0,
+        }],
         ..rollout::Rollout::default()
     }
 }
@@ -64,11 +72,11 @@ fn shows_rollout_progress_failures_and_next_steps() {
     let soaking = rollout::Wave { soak_remaining_secs: 125, ..wave("canary", "soaking", 1, 1) };
     let unapproved = rollout::Wave { ..wave("canary", "awaiting_approval", 1, 0) };
     let others = [
-        rollout::Rollout { state: "done".into(), continues_on_failure: true, has_queued: false, ..running.clone() },
+        rollout::Rollout { state: "done".into(), continues_on_failure: true, earlier: Vec::new(), ..running.clone() },
         rollout::Rollout {
             state: "failed".into(),
             failed_wave: Some("night".into()),
-            has_queued: false,
+            earlier: Vec::new(),
             ..running.clone()
         },
         rollout::Rollout {
@@ -83,14 +91,17 @@ fn shows_rollout_progress_failures_and_next_steps() {
             pinned: Some("cd".repeat(32)),
             pinned_by: Some(by_ada("broken checkout")),
             impaired: true,
+            has_queued: true,
             waves: vec![unapproved],
             ..running.clone()
         },
         rollout::Rollout {
             state: "aborted".into(),
+            status: Some("aborted".into()),
+            message: Some("commit 1a2b3c4d was rolled back in main/staging, so it goes no further".into()),
             stopped_by: Some(rollout::Attribution { actor: "drover-hub".into(), ..by_ada("stored reason") }),
             waves: vec![wave("canary", "pending", 1, 0)],
-            has_queued: false,
+            earlier: Vec::new(),
             ..running.clone()
         },
     ];
@@ -99,7 +110,7 @@ fn shows_rollout_progress_failures_and_next_steps() {
         status: Some(status.into()),
         message: Some(message.into()),
         waves: vec![wave("canary", "done", 1, 1)],
-        has_queued: false,
+        earlier: Vec::new(),
         ..running.clone()
     };
     let finer = [
@@ -142,7 +153,7 @@ fn recovered_clusters_are_not_listed_as_failed() {
 
 #[test]
 fn rolled_back_release_shows_no_pending_waves() {
-    let blocked = rollout::Rollout { status: Some("rolled_back".into()), state: "aborted".into(), ..running_rollout() };
+    let blocked = rollout::Rollout { status: Some("rolled_back".into()), is_rollback: true, ..running_rollout() };
     let text = rollouts::text(&blocked, DISPLAY);
     assert!(text.contains("`drover history main/storefront -o wide`") && !text.contains("pending"), "{text}");
 }
@@ -250,8 +261,13 @@ fn no_state_or_command_is_cut_at_100_columns() {
     let command = "`drover rollout approve main/storefront`";
     let waves = vec![wave("data-centres, europe-west", "awaiting_approval", 300, 0)];
     let message = Some(format!("wave \"data-centres, europe-west\" is waiting for approval: {command}"));
-    let mut rollout =
-        rollout::Rollout { status: Some("awaiting_approval".into()), message, waves, ..running_rollout() };
+    let mut rollout = rollout::Rollout {
+        status: Some("awaiting_approval".into()),
+        message,
+        waves,
+        earlier: Vec::new(),
+        ..running_rollout()
+    };
     assess(&mut rollout, 0);
     let list = rollouts::list_table(&[rollout.clone(), rollout.clone()]).text(display);
     for text in [list, rollouts::text(&rollout, display)] {

@@ -1,4 +1,4 @@
-//! Decides which release each cluster runs, by the ten rules of `tests/model/rules.md`. It does no I/O.
+//! Decides which release each cluster runs, by the ten rules of `docs/reference/rollout-rules.md`. It does no I/O.
 //!
 //! Give a [`Hub`] commits, commands, reports and the state of the sites. [`plan`] then moves clusters, and [`explain`] says
 //! why the others wait. The leader does that on a copy and logs [`rows::between`] the two, and replicas only
@@ -20,6 +20,7 @@ pub mod facts;
 pub mod obstacles;
 mod planning;
 pub mod policy;
+mod progress;
 pub mod reports;
 pub mod rows;
 pub mod rules;
@@ -27,4 +28,5 @@ pub mod rules;
 pub use explanation::{Waiting, clearance, explain, gated_waves, is_overtaken, waves_of};
 pub use facts::Hub;
 pub use planning::{Move, Plan, plan};
+pub use progress::{Blame, Soak, WaveReport, failing, in_doubt, not_returned, waves, ways_back};
 pub use rules::turn::Moment;

@@ -17,7 +17,7 @@ kind: RolloutPolicy
 metadata: {name: staged}
 spec:
   waves:
-  - {name: canary, selector: {matchLabels: {canary: "true"}}}
+  - {name: canary, selector: {matchLabels: {canary: "true"}}, soak: 0s}
   - {name: "<i>rest</i>", selector: {matchLabels: {tier: live}}, approval: required}
 ---
 apiVersion: drover.dev/v1alpha1

@@ -33,7 +33,8 @@ pub(crate) struct Release {
 impl Release {
     /// A canary wave and a later one, with rollback and the default timers.
     pub(crate) fn of(app: &App) -> Self {
-        let waves = json!([{"name": "canary", "selector": {"matchLabels": {"wave": "canary"}}}, {"name": "later"}]);
+        let canary = json!({"name": "canary", "soak": "0s", "selector": {"matchLabels": {"wave": "canary"}}});
+        let waves = json!([canary, {"name": "later"}]);
         let policy = json!({"waves": waves, "onFailure": "rollback"});
         Self { objects: app.objects(), policy, spec: json!({"targets": [{"selector": {}}]}) }
     }

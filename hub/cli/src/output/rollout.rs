@@ -25,7 +25,7 @@ pub struct Rollouts {
 pub struct Rollout {
     /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// Increases by one with each rollout of the bundle; 0 if the bundle updates all clusters at once.
+    /// Increases by one with each rollout of the bundle; 0 before the first.
     pub number: u64,
     /// SHA-256 of the release being rolled out, in hexadecimal.
     pub release: String,
@@ -58,7 +58,7 @@ pub struct Rollout {
     pub failed_wave: Option<String>,
     /// Whether this rollout is a rollback.
     pub is_rollback: bool,
-    /// Whether a newer change is queued behind this rollout.
+    /// Whether a release waits for an older one to finish its wave, or for an abort or a rollback to end.
     pub has_queued: bool,
     /// The release that the bundle is pinned to; null if it follows Git.
     pub pinned: Option<String>,
@@ -104,6 +104,28 @@ pub struct Rollout {
     /// The number of clusters whose generated values are not rendered yet; absent if there are none.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub unrendered_clusters: u64,
+    /// Older releases that are still in later waves, or have failed there, newest first; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<EarlierRollout>,
+}
+
+/// A rollout that a newer one of the same bundle has not replaced in all waves.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct EarlierRollout {
+    /// As in `drover history`.
+    pub number: u64,
+    /// Full id of its commit.
+    pub commit: String,
+    /// Like the `status` of the newest rollout.
+    pub status: Option<String>,
+    /// The cause of `status`; null if there is none.
+    pub message: Option<String>,
+    /// The wave that it has reached.
+    pub wave: String,
+    /// Number of clusters that are Applied and Healthy on its release.
+    pub healthy: u64,
+    /// Number of clusters in which it has failed.
+    pub failed: u64,
 }
 
 /// Who took an action, and why.
@@ -474,13 +496,28 @@ impl From<status::RolloutDetails> for Rollout {
             failing: rollout.failing.map(Into::into),
             failed_commit: None,
             errors_with_hints: Vec::new(),
+            earlier: rollout.earlier.into_iter().filter(|earlier| !earlier.replaced).map(Into::into).collect(),
+        }
+    }
+}
+
+impl From<status::EarlierRollout> for EarlierRollout {
+    fn from(rollout: status::EarlierRollout) -> Self {
+        Self {
+            status: STATUSES.iter().find(|(state, _)| *state == rollout.state()).map(|(_, name)| (*name).into()),
+            message: non_empty(&rollout.message),
+            number: rollout.number,
+            commit: rollout.commit,
+            wave: rollout.wave,
+            healthy: rollout.healthy_clusters.into(),
+            failed: rollout.failed_clusters.into(),
         }
     }
 }
 
 impl From<status::PastRollout> for PastRollout {
     fn from(past: status::PastRollout) -> Self {
-        let began_unix_millis = past.waves.first().map_or(0, |wave| millis(wave.start_time));
+        let began_unix_millis = millis(past.start_time.or_else(|| past.waves.first()?.start_time));
         let wave = |wave: status::PastWave| PastWave {
             title: wave.title,
             began: rfc3339(millis(wave.start_time)),

@@ -26,12 +26,7 @@ pub fn rollouts(current: RolloutDetails) -> Vec<PastRollout> {
     let status = STATUSES.iter().find(|(state, _)| *state == current.state()).map(|(_, name)| (*name).to_owned());
     let mut rollouts: Vec<PastRollout> = Vec::new();
     for past in current.record.into_iter().chain(current.history.into_iter().rev()) {
-        // A hub of 0.4 or earlier does not name the rollback. Numbers start again after a rename, so a rollback further
-        // away can have the following number too.
-        let next = match past.undone_by {
-            0 => rollouts.last().filter(|next| next.is_rollback && next.number == past.number + 1),
-            number => rollouts.iter().rfind(|next| next.is_rollback && next.number == number),
-        };
+        let next = rollouts.iter().rfind(|next| next.is_rollback && next.number == past.undone_by);
         let mut past = PastRollout::from(past);
         if let Some(rollback) = next.filter(|_| !past.is_rollback) {
             past.rolled_back = rollback.not_rolled_back == 0;
@@ -40,22 +35,10 @@ pub fn rollouts(current: RolloutDetails) -> Vec<PastRollout> {
         }
         rollouts.push(past);
     }
-    let first = usize::from(starts_with_blocked_retry(&rollouts));
-    // A stopped rollout keeps its state after Git has reverted it, when the bundle's status is "succeeded".
-    if let Some(shown) = rollouts.get_mut(first).filter(|past| matches!(&*past.state, "running" | "done")) {
+    if let Some(shown) = rollouts.first_mut().filter(|past| matches!(&*past.state, "running" | "done")) {
         shown.status = status;
     }
     rollouts
-}
-
-/// After a rollback, the hub records that it does not deploy the undone commit again. That is no rollout to an operator.
-fn starts_with_blocked_retry(rollouts: &[PastRollout]) -> bool {
-    let [retry, rollback, undone, ..] = rollouts else { return false };
-    is_blocked(retry) && rollback.is_rollback && retry.commit == undone.commit
-}
-
-fn is_blocked(past: &PastRollout) -> bool {
-    past.state == "aborted" && past.stopped_by.as_ref().is_some_and(|action| action.actor == HUB_OPERATOR)
 }
 
 /// Formats one row per rollout. `-o wide` adds tables of the waves and the failed clusters.
@@ -100,14 +83,12 @@ pub fn text(rollouts: &[PastRollout], display: DisplayOptions) -> String {
 #[must_use]
 pub fn table(rollouts: &[PastRollout], display: DisplayOptions) -> Table {
     let mut table = Table::new(&["ROLLOUT", "RELEASE", "COMMIT", "AGE", "STATE", "CLUSTERS", "FAILED", "REASON"]);
-    for (index, past) in rollouts.iter().enumerate() {
-        if starts_with_blocked_retry(&rollouts[index..]) {
-            continue;
-        }
+    for past in rollouts {
         let failed = past.failed.len() as u64 + past.failed_more;
         table.push(vec![
             number(past),
-            Cell::from(past.release.get(..12).unwrap_or(&past.release)),
+            // The hub has forgotten an old release.
+            Cell::or_dash(Some(past.release.get(..12).unwrap_or(&past.release)).filter(|release| !release.is_empty())),
             Cell::or_dash(past.commit.as_deref().map(short)),
             Cell::age(past.began_unix_millis, display),
             Cell::from(state(past)),
@@ -119,9 +100,8 @@ pub fn table(rollouts: &[PastRollout], display: DisplayOptions) -> Table {
     table
 }
 
-/// A bundle that updates all clusters at once has releases, but no numbered rollouts.
 fn number(past: &PastRollout) -> Cell {
-    Cell::or_dash((past.number > 0).then(|| past.number.to_string()).as_deref())
+    Cell::from(past.number.to_string())
 }
 
 /// In the words of `drover rollout list`, except for a rollback.
@@ -137,7 +117,6 @@ fn state(past: &PastRollout) -> String {
         0 if past.rolled_back => "rolled back".into(),
         0 if past.is_rollback && past.state == "done" => "restored".into(),
         0 if past.state == "done" && past.failed.is_empty() => "succeeded".into(),
-        0 if is_blocked(past) => "blocked".into(),
         0 => past.state.clone(),
         _ if past.is_rollback && past.state == "done" => "incomplete".into(),
         _ if past.is_rollback => past.state.clone(),
@@ -151,7 +130,7 @@ fn reason(past: &PastRollout) -> String {
         return format!("{verb} by {}{}", action.actor, reason_suffix(action.reason.as_deref()));
     }
     match (&past.stopped_by, past.failed.first()) {
-        (Some(action), _) if action.actor == HUB_OPERATOR => "blocked: this release is withdrawn".into(),
+        (Some(action), _) if action.actor == HUB_OPERATOR => action.reason.clone().unwrap_or_default(),
         (Some(action), _) => format!("{} by {}{}", past.state, action.actor, reason_suffix(action.reason.as_deref())),
         (None, Some(first)) => format!("{}: {}", first.cluster, first.message),
         (None, None) if past.is_rollback => "rollback to this release".into(),

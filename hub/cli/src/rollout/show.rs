@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::get::BundleArguments;
 use crate::fleet::{failures, qualify_bundle, short, summary};
-use crate::output::rollout::{Attribution, ClusterIssue, Rollout, Rollouts, Wave};
+use crate::output::rollout::{Attribution, ClusterIssue, EarlierRollout, Rollout, Rollouts, Wave};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone, some_names};
 use crate::output::wrap::wrap;
 use crate::output::{self, Output};
@@ -114,7 +114,7 @@ fn tone(state: &str) -> Tone {
     }
 }
 
-/// Formats one row per rollout, worst first.
+/// Formats one row per rollout, worst first. The older rollouts of a bundle follow its newest one.
 #[must_use]
 pub fn list_table(rollouts: &[Rollout]) -> Table {
     let mut table = Table::new(&["BUNDLE", "STATE", "UPDATED", "FAILED", "COMMIT", "WAVE", "REASON"]);
@@ -135,8 +135,22 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
             Cell::or_dash(wave.map(|wave| &*wave.title)),
             Cell::message(reason(rollout), Tone::Plain),
         ]);
+        rollout.earlier.iter().for_each(|earlier| table.push(earlier_row(rollout, earlier)));
     }
     table
+}
+
+fn earlier_row(rollout: &Rollout, earlier: &EarlierRollout) -> Vec<Cell> {
+    let state = earlier.status.as_deref().unwrap_or("running");
+    vec![
+        Cell::from(&rollout.bundle),
+        Cell::new(state.replace('_', " "), tone(state)),
+        Cell::from(format!("{}/{}", earlier.healthy, rollout.clusters)),
+        if earlier.failed > 0 { Cell::new(earlier.failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
+        Cell::from(short(&earlier.commit)),
+        Cell::from(&earlier.wave),
+        Cell::message(earlier.message.clone().unwrap_or_default(), Tone::Plain),
+    ]
 }
 
 fn reason(rollout: &Rollout) -> String {
@@ -192,8 +206,8 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
         let _ = writeln!(text, "Rendering: {progress}.");
     }
     let mut text = wrap(&text, display.width);
-    // After a rollback, the waves are those of a next attempt that the hub has blocked.
-    if rollout.status_or_state() == "rolled_back" && !rollout.is_rollback && rollout.state == "aborted" {
+    // The waves of a finished rollback say less than those of the rollout that has failed.
+    if rollout.status_or_state() == "rolled_back" && rollout.pinned.is_none() {
         let _ = writeln!(text, "`drover history {} -o wide` shows the waves of the failed rollout.", rollout.bundle);
         return text;
     }
@@ -225,11 +239,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
 fn heading(rollout: &Rollout, painted_state: &str, display: DisplayOptions) -> String {
     let commit = rollout.shown_commit().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
     let release = rollout.release.get(..12).unwrap_or(&rollout.release);
-    let target = match rollout.assessment.restored {
-        _ if rollout.is_rollback => "rollback to release",
-        Some(_) => "withdrawn release",
-        None => "release",
-    };
+    let target = if rollout.is_rollback { "rollback to release" } else { "release" };
     let subject = format!("{target} {release}{commit}");
     let progress = match rollout.assessment.restored {
         Some(restored) => format!("{restored} of {} clusters healthy without the undone release", rollout.clusters),
@@ -304,6 +314,9 @@ fn cause_note(rollout: &Rollout) -> Option<String> {
         "aborted" if rollout.stopped_by.as_ref().is_some_and(|action| action.actor == HUB_OPERATOR) => "Blocked",
         "incomplete" => "Incomplete",
         "running" if !rollout.awaited_clusters.is_empty() => "Stalled",
+        "running" if rollout.has_queued => "Queued",
+        // The table names the command, but not why a wave without `approval` needs one.
+        "awaiting_approval" if message.contains(", because ") => "Held",
         _ => return None,
     };
     Some(format!("{label}: {message}."))
@@ -336,12 +349,8 @@ fn stop_notes(rollout: &Rollout) -> Vec<String> {
         ("paused", Some(action)) => {
             notes.push(format!("Paused {}. Continue with `drover rollout resume {bundle}`.", attribution(action)))
         }
-        // The hub aborts a rollout itself only when its release has failed or was aborted before.
-        ("aborted", Some(action)) if action.actor == HUB_OPERATOR && rollout.status.is_some() => {}
-        ("aborted", Some(action)) if action.actor == HUB_OPERATOR => notes.push(format!(
-            "Blocked: Git still asks for a release that failed or was aborted earlier; see `drover history {bundle}`. \
-             Push a fix, or deploy it again with `drover rollout retry {bundle}`."
-        )),
+        // The hub's message says in which earlier stage the release was withdrawn.
+        ("aborted", Some(action)) if action.actor == HUB_OPERATOR => {}
         ("aborted", Some(action)) if rollout.cannot_retry => {
             notes.push(format!("Aborted {}.", attribution(action)));
             notes.push(sentence(WITHDRAWN_FROM_STAGE));
@@ -363,12 +372,12 @@ fn stop_notes(rollout: &Rollout) -> Vec<String> {
     notes
 }
 
-/// Explains the pins, guards and queued changes that affect the rollout in any state.
+/// Explains the pins, guards and other releases that affect the rollout in any state.
 fn condition_notes(rollout: &Rollout) -> Vec<String> {
     let (bundle, mut notes) = (&rollout.bundle, Vec::new());
     if let Some(action) = &rollout.pinned_by {
         notes.push(format!(
-            "Pinned to this release {}. Follow Git again with `drover rollback {bundle} --unpin`.",
+            "Pinned to this release {}. Revert the change in Git, or push a fix and run `drover rollback {bundle} --unpin`.",
             attribution(action)
         ));
     }
@@ -386,13 +395,12 @@ fn condition_notes(rollout: &Rollout) -> Vec<String> {
             attribution(action)
         ));
     }
-    if rollout.is_rollback && rollout.has_queued && rollout.pinned.is_none() {
-        // The hub's message has the cause, which may be another bundle's rollback.
-        notes.push("Changes from Git wait until the rollback ends.".into());
-    } else if rollout.has_queued && rollout.pinned.is_none() {
-        notes.push(format!(
-            "A newer change is queued behind this rollout. Start it now with `drover rollout supersede {bundle}`."
-        ));
+    if rollout.has_queued && (rollout.is_rollback || rollout.state == "aborted") {
+        notes.push(format!("A newer commit waits, because it does not revert this change. Start it with `drover rollout approve {bundle}`."));
+    }
+    for earlier in &rollout.earlier {
+        let cause = earlier.message.clone().unwrap_or_else(|| format!("it is in wave {:?}", earlier.wave));
+        notes.push(format!("Earlier commit {}: {cause}.", short(&earlier.commit)));
     }
     if rollout.impaired {
         notes.push(format!(

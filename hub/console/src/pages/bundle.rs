@@ -114,7 +114,7 @@ async fn deployments(client: &Client, at: &Location, overview: &Overview) -> Res
 
 fn history(overview: &Overview) -> Markup {
     let rollout = &overview.rollout;
-    let current = rollout.history.iter().chain(&rollout.record).rfind(|past| !past.refused);
+    let current = rollout.history.iter().chain(&rollout.record).next_back();
     let entry = |past: &PastRollout, is_current: bool| {
         let target =
             |past: &PastRollout| if past.revision.is_empty() { past.release.clone() } else { past.revision.clone() };
@@ -128,6 +128,7 @@ fn history(overview: &Overview) -> Markup {
         };
         let is_bad = rollback.is_some() || matches!(past.phase(), RolloutPhase::Failed | RolloutPhase::Aborted);
         let can_return = !is_bad
+            && !target(past).is_empty()
             && current.is_some_and(|current| target(past) != target(current))
             && Action::RollBack.applies_to(rollout);
         html! {
@@ -137,7 +138,7 @@ fn history(overview: &Overview) -> Markup {
                     @if is_current { strong { "Current" } " · " }
                     @if past.is_rollback { "Rollback · " }
                     (count(past.updated_clusters, "cluster"))
-                    @if let Some(wave) = past.waves.first() { " · " (view::timestamp(wave.start_time.as_ref())) }
+                    @if past.start_time.is_some() { " · " (view::timestamp(past.start_time.as_ref())) }
                     @if past.not_rolled_back > 0 { " · " (number(past.not_rolled_back)) " not rolled back" }
                     @if !past.failed.is_empty() {
                         " · " (number(past.failed.len() as u64 + u64::from(past.failed_omitted))) " failed"
@@ -155,7 +156,7 @@ fn history(overview: &Overview) -> Markup {
     let content = html! {
         @if rollout.record.is_none() && rollout.history.is_empty() { (view::empty("No releases yet", "Commit a change to the bundle to start one.")) } @else {
             ol.entries {
-                @let started = rollout.history.iter().chain(&rollout.record).rev().filter(|past| !past.refused);
+                @let started = rollout.history.iter().chain(&rollout.record).rev();
                 @for (at, past) in started.enumerate() { (entry(past, at == 0)) }
             }
         }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use proto_wire::Timestamp;
-use proto_wire::status::{PastRollout, RolloutDetails, RolloutPhase, RolloutState, Wave, WaveState};
+use proto_wire::status::{PastRollout, RolloutDetails, RolloutState, Wave, WaveState};
 
 use super::bundle_header::Overview;
 use crate::actions::{Action, wave_name};
@@ -44,11 +44,10 @@ pub(super) fn waves(overview: &Overview, next_window: Option<&Timestamp>) -> Mar
     view::card("Waves", total, content)
 }
 
-/// After a rollback, the current waves are those of a next attempt that the hub has blocked, and will never start.
+/// The waves of a finished automatic rollback say less than those of the rollout that has failed.
 fn undone_rollout(rollout: &RolloutDetails) -> Option<&PastRollout> {
-    let is_blocked = rollout.phase() == RolloutPhase::Aborted && !rollout.is_rollback;
     let undone = rollout.history.iter().rev().find(|past| !past.is_rollback && past.updated_clusters > 0);
-    undone.filter(|_| is_blocked && rollout.state() == RolloutState::RolledBack)
+    undone.filter(|_| rollout.pinned.is_empty() && rollout.state() == RolloutState::RolledBack)
 }
 
 /// Shows how far a rollout got before it was rolled back. `planned` supplies the waves that it did not reach.
@@ -180,9 +179,9 @@ mod tests {
         let failed = PastRollout { waves, updated_clusters: 1, ..PastRollout::default() };
         RolloutDetails {
             state: RolloutState::RolledBack.into(),
-            phase: RolloutPhase::Aborted.into(),
+            is_rollback: true,
             waves: [(0, "canary"), (1, "stores, eu"), (1, "stores, us")].map(wave).into(),
-            history: vec![failed.clone(), PastRollout { is_rollback: true, updated_clusters: 7, ..failed }],
+            history: vec![failed],
             ..RolloutDetails::default()
         }
     }
@@ -207,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_pinned_rollback_shows_its_own_waves() {
-        let pinned = RolloutDetails { is_rollback: true, ..rolled_back("canary") };
+        let pinned = RolloutDetails { pinned: "ab".into(), ..rolled_back("canary") };
         assert!(undone_rollout(&pinned).is_none());
     }
 }

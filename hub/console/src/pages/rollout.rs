@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 use proto_wire::status::{
-    ClusterIssue, ErrorCount, Filter, Hold, HoldKind, ListBundleDeploymentsRequest, ListClustersRequest,
-    ListEventsRequest, RolloutDetails, RolloutState,
+    ClusterIssue, EarlierRollout, ErrorCount, Filter, Hold, HoldKind, ListBundleDeploymentsRequest,
+    ListClustersRequest, ListEventsRequest, RolloutDetails, RolloutState,
 };
 use proto_wire::{millis, unix_millis};
 
@@ -143,14 +143,27 @@ fn notices(overview: &Overview) -> Markup {
                 "Expedited " (view::attribution(by))
             }))
         }
-        @if rollout.has_queued && !rollout.is_rollback {
-            (view::notice(Tone::Busy, "A newer change is queued behind this rollout", html! {
-                @if Action::Supersede.applies_to(rollout) {
-                    a href=(Action::Supersede.link(rollout)) { "Start it now" }
-                }
+        @if rollout.has_queued && rollout.state() == RolloutState::Running {
+            (view::notice(Tone::Busy, "The wave finishes an earlier release first", html! {
+                @if Action::Supersede.applies_to(rollout) { a href=(Action::Supersede.link(rollout)) { "Start it now" } }
             }))
         }
+        @for earlier in rollout.earlier.iter().filter(|earlier| !earlier.replaced) { (earlier_notice(overview, earlier)) }
     }
+}
+
+/// An older release in a later wave.
+fn earlier_notice(overview: &Overview, earlier: &EarlierRollout) -> Markup {
+    let badge = state::rollout(earlier.state());
+    let title = format!("Earlier commit {}: {}", view::short(&earlier.commit), badge.name.to_lowercase());
+    let link = Action::Approve.link(&overview.rollout).with("goal", &view::hex(&earlier.goal));
+    let text = html! {
+        (view::message(&earlier.message))
+        @if overview.may_operate && earlier.state() == RolloutState::AwaitingApproval {
+            " " a href=(link.with("wave", &earlier.wave_index.to_string())) { "Review and approve it" }
+        }
+    };
+    view::notice(badge.tone, &title, text)
 }
 
 /// A cause in some clusters is the title, because the header has the state.

@@ -76,6 +76,15 @@ impl Application {
         among - self.contents.alike(first, second, among.clone())
     }
 
+    /// Those of the clusters in which `later` has set a change between the other two contents back.
+    #[must_use]
+    pub fn undone(&self, [before, changed, later]: [ContentId; 3], among: &Clusters) -> Clusters {
+        let kept = self.contents.changes(before, later);
+        let own = self.contents.changes(before, changed).into_iter();
+        let undone = own.map(|(field, all)| (all & among) - kept.get(&field).cloned().unwrap_or_default());
+        undone.union() - self.unknown(later)
+    }
+
     /// Every version that a cluster runs, or can get.
     pub fn versions(&self) -> impl Iterator<Item = Version> {
         let own = &self.deployments;
@@ -144,7 +153,8 @@ impl Application {
     }
 
     /// Those of the clusters that run this content. A cluster without a trial runs the empty one.
-    pub(crate) fn running(&self, content: ContentId, among: &Clusters) -> Clusters {
+    #[must_use]
+    pub fn running(&self, content: ContentId, among: &Clusters) -> Clusters {
         let versions = self.deployments.versions_of(among).map(|(version, clusters)| (version.content, clusters));
         let empty = (ContentId::default(), among - self.deployments.runs.all());
         versions.chain([empty]).map(|(own, clusters)| self.contents.alike(own, content, clusters)).union()
@@ -162,7 +172,8 @@ impl Application {
     }
 
     /// Those of the clusters in which this content has failed.
-    pub(crate) fn failed_with(&self, content: ContentId, among: &Clusters) -> Clusters {
+    #[must_use]
+    pub fn failed_with(&self, content: ContentId, among: &Clusters) -> Clusters {
         self.listed_in(&self.deployments.failed, content, among)
     }
 }

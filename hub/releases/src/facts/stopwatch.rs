@@ -34,6 +34,12 @@ impl Stopwatch {
         if secs == 0 || among.is_empty() { among } else { among & self.select(|count| count.secs(now) >= secs) }
     }
 
+    /// The lowest count among the clusters.
+    pub(crate) fn least(&self, now: Secs, among: &Clusters) -> Secs {
+        let counts = self.split(among).map(|(count, _)| count.secs(now));
+        if among.is_subset(&self.all()) { counts.min().unwrap_or(0) } else { 0 }
+    }
+
     /// Runs the counts of these clusters, and stops all others. A count also stops at `longest_secs`.
     pub fn run(&mut self, counting: &Clusters, now: Secs, longest_secs: Secs) {
         let before = self.clone();

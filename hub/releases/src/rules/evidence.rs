@@ -3,7 +3,7 @@
 //! A cluster with such a change gets the longest soak and the metric gates of the earlier waves.
 
 use super::turn::Turn;
-use crate::facts::{Application, Cluster, Clusters, Metrics, Stopwatch, Union, Verdict};
+use crate::facts::{Application, Cluster, Clusters, Metrics, Secs, Stopwatch, Union, Verdict};
 
 /// Those of the clusters that have run the release for the soak. An empty cluster needs no trial to stay empty.
 pub(crate) fn done(turn: Turn<'_>, among: &Clusters) -> Clusters {
@@ -42,9 +42,30 @@ pub(crate) fn soaked(turn: Turn<'_>, among: Clusters) -> Clusters {
 fn soaked_by(turn: Turn<'_>, watch: &Stopwatch, among: Clusters) -> Clusters {
     let policy = &turn.release.declaration;
     let soaked = watch.reached(policy.soak_secs(turn.index), turn.scene.moment.now, among);
-    let inherited_secs = turn.earlier().map(|earlier| policy.soak_secs(earlier.index)).max().unwrap_or(0);
-    let young = &soaked - watch.reached(inherited_secs, turn.scene.moment.now, soaked.clone());
+    let young = &soaked - watch.reached(inherited_secs(turn), turn.scene.moment.now, soaked.clone());
     soaked - with_untried_change(turn.app(), &young)
+}
+
+fn inherited_secs(turn: Turn<'_>) -> Secs {
+    turn.earlier().map(|earlier| turn.release.declaration.soak_secs(earlier.index)).max().unwrap_or(0)
+}
+
+/// The longest soak that any of the clusters needs, and the time until all are [`soaked`] if they go on working.
+pub(crate) fn soak(turn: Turn<'_>, among: &Clusters) -> (Secs, Secs) {
+    let own = turn.deployments();
+    let secs = turn.release.declaration.soak_secs(turn.index);
+    let untried = with_untried_change(turn.app(), among);
+    let (mut longest, mut left) = (0, 0);
+    for (secs, clusters) in [(secs, among - &untried), (secs.max(inherited_secs(turn)), untried)] {
+        let gated = gated(turn, clusters.clone());
+        for (watch, clusters) in [(&own.soak, clusters - &gated), (&own.measured, gated)] {
+            if !clusters.is_empty() {
+                longest = longest.max(secs);
+                left = left.max(secs.saturating_sub(watch.least(turn.scene.moment.now, &clusters)));
+            }
+        }
+    }
+    (longest, left)
 }
 
 /// One untried change of a release.

@@ -189,6 +189,10 @@ impl Slots {
         Self { limit, members, taken, busy_sites }
     }
 
+    pub(crate) fn limit(&self) -> Option<u64> {
+        self.limit
+    }
+
     pub(crate) fn is_limited(&self) -> bool {
         self.limit.is_some()
     }

@@ -1,4 +1,4 @@
-//! The rules of `tests/model/rules.md`. Rule 9 takes the content itself, and is in `hub-delivery`.
+//! The rules of `docs/reference/rollout-rules.md`. Rule 9 takes the content itself, and is in `hub-delivery`.
 //!
 //! A module uses only those above it in this table.
 //!

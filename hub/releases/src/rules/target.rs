@@ -77,15 +77,31 @@ fn back(scene: &Scene<'_>, reachable: &Clusters) -> Vec<Targets> {
                 _ if turn.rolls_back() => turn.failed_in(&clusters),
                 _ => continue,
             };
-            let versions = ways_back(turn, &asked - Slots::of(turn).refused(&asked));
+            let versions = open_ways_back(turn, &asked - Slots::of(turn).refused(&asked));
             all.push(Targets { direction: Direction::Back, release: release.number, wave: turn.index, versions });
         }
     }
     all
 }
 
+/// A cluster that cannot get its way back waits, and goes no further back.
+fn open_ways_back(turn: Turn<'_>, among: Clusters) -> Vec<(Version, Clusters)> {
+    let mut ways = ways_back(turn, among);
+    for (version, clusters) in &mut ways {
+        for obstacle in [Obstacle::Unfit, Obstacle::Preparing, Obstacle::Refused] {
+            if !clusters.is_empty() {
+                let to = (Direction::Back, *version);
+                let kept = turn.scene.moment.obstacles.find(obstacle, turn.app(), to, clusters);
+                *clusters -= kept;
+            }
+        }
+    }
+    ways.retain(|(_, clusters)| !clusters.is_empty());
+    ways
+}
+
 /// For each cluster, the newest earlier release that has worked there or has passed its wave, and is not withdrawn.
-fn ways_back(turn: Turn<'_>, mut undecided: Clusters) -> Vec<(Version, Clusters)> {
+pub(crate) fn ways_back(turn: Turn<'_>, mut undecided: Clusters) -> Vec<(Version, Clusters)> {
     let app = turn.app();
     let number = turn.release.number;
     let worked = app.deployments.worked.iter().map(|((_, version), clusters)| (*version, clusters & &undecided));
@@ -101,12 +117,6 @@ fn ways_back(turn: Turn<'_>, mut undecided: Clusters) -> Vec<(Version, Clusters)
         clusters &= &undecided;
         clusters -= app.failed_with(version.content, &clusters);
         undecided -= &clusters;
-        // A cluster that cannot get its way back waits, and goes no further back.
-        for obstacle in [Obstacle::Unfit, Obstacle::Preparing, Obstacle::Refused] {
-            if !clusters.is_empty() {
-                clusters -= turn.scene.moment.obstacles.find(obstacle, app, (Direction::Back, version), &clusters);
-            }
-        }
         (version, clusters)
     });
     chosen.filter(|(_, clusters)| !clusters.is_empty()).collect()

@@ -102,11 +102,18 @@ pub(crate) fn fail_releases(scene: &Scene<'_>, next: &mut Application) {
     }
 }
 
+/// Whether a failure in this wave can still withdraw the release.
+pub(crate) fn is_at_stake(turn: Turn<'_>) -> bool {
+    let stage = turn.wave().stage;
+    turn.has_begun()
+        && turn.release.is_open(stage)
+        && !turn.stage().is_expedited
+        && turn.app().last_finished(stage) < Some(turn.release.number)
+}
+
 /// The clusters in which the release is at fault, if it fails. One that is only offline is not among them.
 fn failure(turn: Turn<'_>) -> Option<Clusters> {
-    let stage = turn.wave().stage;
-    let is_at_stake = turn.has_begun() && turn.release.is_open(stage) && !turn.stage().is_expedited;
-    if !is_at_stake || turn.app().last_finished(stage) >= Some(turn.release.number) {
+    if !is_at_stake(turn) {
         return None;
     }
     let members = turn.members();

@@ -5,15 +5,18 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::planner::wave_groups;
-use hub_core::state::rollout::Rollout;
-use hub_core::state::{Bundle, Fleet};
-use hub_desired::source::selector::{Index, with_facts};
-use hub_desired::waves::cover;
+use hub_core::state::Fleet;
+use hub_delivery::facts::Bundle;
+use hub_desired::desired::changed_overrides;
+use hub_desired::source::selector::{Index, Selector, with_facts};
+use hub_desired::waves::{GroupMembers, cover};
+use hub_releases::Moment;
+use hub_releases::facts::{Union, Verdict, places};
+use hub_releases::obstacles::NoObstacles;
 use proto_model::profile::{ARCH, DISTRIBUTION, FACT_PREFIX, KUBERNETES};
 use roaring::RoaringBitmap;
 
-use super::review::is_tested_upstream;
+use super::rollout_model::Rollout;
 use super::words::count_clusters;
 
 /// Further kinds are only counted.
@@ -45,8 +48,8 @@ struct Kind {
 }
 
 impl<'a> Review<'a> {
-    fn rollout(self) -> Option<&'a Rollout> {
-        self.bundle.rollout.as_deref().filter(|rollout| rollout.is_in_progress() && !rollout.is_rollback)
+    fn rollout(self) -> Option<Rollout<'a>> {
+        Rollout::current(self.fleet, self.bundle).filter(|rollout| rollout.is_under_way())
     }
 
     fn is_in_scope(self, cluster: u32) -> bool {
@@ -61,26 +64,36 @@ impl<'a> Review<'a> {
     /// A sentence for each wave with `cover`.
     #[must_use]
     pub fn canaries(self) -> Vec<String> {
-        let Some(rollout) = self.rollout().filter(|rollout| rollout.policy.has_cover()) else { return Vec::new() };
+        let Some(rollout) = self.rollout() else { return Vec::new() };
+        let Some(spec) = rollout.notes.of_stage(rollout.stage).filter(|spec| spec.policy.has_cover()) else {
+            return Vec::new();
+        };
         let cluster = |number: u32| {
             let (name, known) = self.fleet.by_number(number).filter(|_| self.is_in_scope(number))?;
             Some((name, known.labels()))
         };
-        let groups = wave_groups(self.fleet, self.bundle, &rollout.policy);
-        cover::describe_choice(&rollout.policy, &groups, &rollout.changed_overrides, cluster)
+        let moment = Moment { now: 0, obstacles: &NoObstacles };
+        let waves =
+            hub_releases::waves(&rollout.delivery.rules, rollout.app, moment, rollout.release.number, rollout.stage);
+        let groups = waves.iter().filter_map(|wave| {
+            Some((rollout.notes.waves.get(wave.index)?.clone(), places::clusters_of(&wave.members)))
+        });
+        cover::describe_choice(&spec.policy, &GroupMembers::from_iter(groups), &overrides(rollout), cluster)
     }
 
     /// Until the release has worked somewhere, this names only the covered kinds that are offline.
     pub(crate) fn untested(self, offline: &RoaringBitmap) -> Option<String> {
-        let bundle = self.bundle;
         let rollout = self.rollout()?;
-        let changing = bundle.goal().changed_keys(bundle.assigned()).chain(&rollout.moved.0);
-        let changing = changing.filter(|cluster| bundle.goal().contains_key(cluster)).collect();
-        let mut tried = rollout.without_exempt(&rollout.moved.0) & bundle.passing();
-        tried |= &rollout.turns.ahead.0;
-        let waiting = rollout.without_exempt(&changing) - &tried - &rollout.skipped.0;
-        tried |= self.tried_in_earlier_stages();
-
+        let (app, own) = (rollout.app, &rollout.app.deployments);
+        let finished = app.last_finished(rollout.stage);
+        let before = finished.map(|number| app.releases[number].content).unwrap_or_default();
+        let since = own.runs.select(|version| version.release > finished);
+        let moved = app.running(rollout.release.content, &since) & rollout.own.places();
+        let upstream = rollout.upstream().map(|earlier| earlier.own.places() & &since).union();
+        let tried = places::clusters_of(&((upstream | &moved) & own.verdict.get(&Verdict::Passing)));
+        let skipped = own.skipped_through.select(|number| *number >= rollout.release.number);
+        let changing = app.differing(before, rollout.release.content, &rollout.own.managed()) - skipped;
+        let waiting = (places::clusters_of(&changing) & self.bundle.wanted.clusters()) - &tried;
         let mut kinds = self.kinds(rollout, &(&waiting | &tried));
         kinds.retain(|kind| kind.clusters.is_disjoint(&tried));
         kinds.retain(|kind| !tried.is_empty() || kind.origin == Origin::Cover && kind.clusters.is_subset(offline));
@@ -90,13 +103,14 @@ impl<'a> Review<'a> {
         kinds.retain(|kind| !kind.clusters.is_empty());
         kinds.sort_by_key(|kind| (kind.origin, Reverse(kind.clusters.len())));
 
-        let troubled = (bundle.failing() | bundle.without_evidence() | &rollout.failed.0) & &rollout.moved.0;
+        let troubled = own.verdict.select(|verdict| !matches!(verdict, Verdict::Starting | Verdict::Passing)) & &moved;
+        let (troubled, moved) = (places::clusters_of(&troubled), places::clusters_of(&moved));
         let describe = |Kind { name, clusters, .. }: &Kind| {
             let state = if clusters.is_subset(offline) {
                 " (offline)"
             } else if !clusters.is_disjoint(&troubled) {
                 " (tried, but not passed)"
-            } else if !clusters.is_disjoint(&rollout.moved.0) {
+            } else if !clusters.is_disjoint(&moved) {
                 " (updating)"
             } else {
                 ""
@@ -108,38 +122,18 @@ impl<'a> Review<'a> {
         (!parts.is_empty()).then(|| format!("not yet run on {}", parts.join("; ")))
     }
 
-    /// The clusters there that have changed since this stage's last completed commit, and work.
-    fn tried_in_earlier_stages(self) -> RoaringBitmap {
-        let Self { fleet, name, bundle, .. } = self;
-        if !bundle.current_candidate().is_some_and(|candidate| is_tested_upstream(fleet, name, bundle, candidate)) {
-            return RoaringBitmap::new();
-        }
-        let completed = bundle.past.revisions().completed().next();
-        let is_newer =
-            |commit: &str| completed.is_none_or(|last| fleet.commit_order(name, commit, &last.commit).is_gt());
-        let mut tried = RoaringBitmap::new();
-        for earlier in fleet.delivery().earlier_stages(bundle).filter_map(|earlier| fleet.bundles().get(earlier)) {
-            let has_run = |cluster: &u32| {
-                let is_current = earlier.has_goal(*cluster)
-                    || earlier.proofs.proven().get(cluster) == earlier.assigned().get(cluster);
-                is_current && fleet.delivery().assigned_commit(earlier, *cluster).is_some_and(is_newer)
-            };
-            tried.extend(earlier.passing().iter().filter(has_run));
-        }
-        tried
-    }
-
-    fn kinds(self, rollout: &Rollout, clusters: &RoaringBitmap) -> Vec<Kind> {
-        let waves = &rollout.policy.waves;
+    fn kinds(self, rollout: Rollout<'_>, clusters: &RoaringBitmap) -> Vec<Kind> {
+        let waves = rollout.notes.of_stage(rollout.stage).map_or(&[][..], |spec| &spec.policy.waves);
+        let changed_overrides = overrides(rollout);
         let covered_keys = Vec::from_iter(waves.iter().flat_map(|wave| wave.cover.iter().flatten()).cloned());
-        let targets: RoaringBitmap = self.bundle.goal().key_set();
+        let targets = self.bundle.wanted.clusters();
         let mut covered: BTreeMap<String, RoaringBitmap> = BTreeMap::new();
         let mut keys = BTreeSet::new();
         let mut index = Index::default();
         for (_, known) in clusters.iter().filter_map(|number| self.fleet.by_number(number)) {
             let labels = known.labels();
             // An earlier stage has overrides of its own.
-            let overrides = if targets.contains(known.number) { &rollout.changed_overrides[..] } else { &[] };
+            let overrides = if targets.contains(known.number) { &changed_overrides[..] } else { &[] };
             for kind in cover::kinds_of(&labels, &covered_keys, overrides) {
                 covered.entry(kind).or_default().insert(known.number);
             }
@@ -174,4 +168,15 @@ impl<'a> Review<'a> {
         }
         kinds
     }
+}
+
+/// The selectors of the overrides that have changed since the last release that finished the stage.
+fn overrides(rollout: Rollout<'_>) -> Vec<Selector> {
+    let finished = rollout.app.last_finished(rollout.stage).and_then(|number| rollout.own.notes(number));
+    let own = rollout.notes.members.iter().filter(|(_, spec)| spec.stage() == rollout.stage);
+    let changed = own.flat_map(|(id, spec)| {
+        let before = finished.and_then(|notes| notes.members.get(id));
+        changed_overrides(before.map_or(&[], |spec| &spec.overrides), &spec.overrides)
+    });
+    BTreeSet::from_iter(changed).into_iter().collect()
 }

@@ -1,39 +1,71 @@
 //! Rollout progress: cluster counts per wave, and the clusters that have problems.
 
-use std::sync::Arc;
-
-use hub_core::planner::WaveProgress;
-use hub_core::planner::decision::Reason;
-use hub_core::planner::rollout::{self, RolloutInputs, WaveState};
-use hub_core::state::rollout::{Attribution, Rollout, State};
-use hub_core::state::{Bundle, Fleet, RolloutRecord};
-use hub_desired::waves::{WaveGroup, title};
+use hub_core::state::{Attribution, Fleet};
+use hub_delivery::facts::{Act, Bundle};
+use hub_releases::WaveReport;
+use hub_releases::facts::{Clusters, Flag, Progress as Mark, Union, places};
+use hub_releases::obstacles::Obstacle;
+use hub_releases::policy::OnFailure;
+use hub_releases::rules::holds::Hold;
 use proto_model::Digest;
-use roaring::RoaringBitmap;
 
-use super::failing;
-use super::replica::StatusSource;
-use super::rollout_holds::{RolloutHolds, with_readable_state};
-use super::rollout_progress::{Availability, broken_earlier, recovered, stranded};
+use super::context::Context;
+use super::replica::{RECONNECTING, StatusSource};
+use super::rollout_activity::{self, gate_reason, held_by};
+use super::rollout_model::Rollout;
+use super::rollout_progress::{Availability, Progress, failed_with, has_failed_by_gate, reported_text};
+use super::rollout_state::Phase;
+use super::rollout_stop::{Remainder, is_without_effect};
+use super::rollout_summary::deployed;
+use super::{failing, hold, problem};
 
 /// The maximum number of problem clusters named per wave; the rest are only counted.
 const NAMED_MAX: usize = 20;
 
-#[derive(Clone, Debug, PartialEq)]
+/// The rollout that lists show for a bundle. For a rollback, the waves are those of the release that it undoes.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct RolloutView {
     pub bundle: String,
-    pub rollout: Arc<Rollout>,
+    /// 0 before the first rollout.
+    pub number: u64,
+    pub release: Digest,
+    pub commit: String,
+    /// Commands send it back, so that they cannot affect a newer release.
+    pub goal: Option<Digest>,
+    pub phase: Phase,
+    /// The title of the wave that has failed the release.
+    pub failed_wave: Option<String>,
+    pub is_rollback: bool,
     pub clusters: u64,
-    /// The number of clusters that are Applied and Healthy on the goal.
+    /// The number of clusters that it has given the release.
+    pub updated: u64,
+    /// The number of clusters that are Applied and Healthy on the release.
     pub healthy: u64,
     /// One item per group, in rollout order.
     pub waves: Vec<WaveView>,
+    /// Whether a release waits for an older one to finish its wave, or for a stop to end.
     pub has_queued_goal: bool,
-    pub pinned: Option<(Digest, Attribution)>,
+    /// Who has asked for the rollback that is in force.
+    pub pinned_by: Option<Attribution>,
+    pub expedited_by: Option<Attribution>,
+    pub continues_on_failure: bool,
+    /// Whether an earlier stage has withdrawn the release, so that a retry here does nothing.
+    pub cannot_retry: bool,
     /// Whether the hub itself may be the cause of disconnections.
     pub is_impaired: bool,
-    /// Earlier rollouts, newest last.
-    pub history: Vec<RolloutRecord>,
+    pub ended_unix_millis: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaveState {
+    Pending,
+    AwaitingApproval,
+    Running,
+    Soaking,
+    Paused,
+    Failed,
+    Aborted,
+    Done,
 }
 
 /// The progress of one wave, or of one group in it. The counts are numbers of clusters.
@@ -98,27 +130,10 @@ pub struct ClusterProblem {
 /// The rollouts of the bundles in `only`, or of all bundles if it is empty.
 #[must_use]
 pub fn rollouts(fleet: &Fleet, replica: &dyn StatusSource, only: &[String]) -> Vec<RolloutView> {
-    let holds = RolloutHolds::new(fleet, replica.planner_inputs());
-    let availability = &Availability::sampled(fleet, replica, &holds.inputs().connectivity);
-    let wanted = fleet.bundles().iter().filter(|(name, _)| only.is_empty() || only.contains(name));
-    wanted
-        .filter_map(|(name, bundle)| {
-            let rollout = bundle.rollout.as_ref()?;
-            Some(
-                ViewBuilder {
-                    fleet,
-                    memory: replica,
-                    turns: &holds,
-                    availability,
-                    name,
-                    bundle,
-                    rollout,
-                    covered: None,
-                }
-                .view(),
-            )
-        })
-        .collect()
+    let cx = Context::new(fleet, replica);
+    let availability = Availability::sampled(fleet, replica, &cx.inputs.connectivity);
+    let wanted = fleet.bundles().filter(|(name, _)| only.is_empty() || only.iter().any(|one| one == name));
+    wanted.map(|(_, bundle)| view(&cx, &availability, bundle, None)).collect()
 }
 
 /// One bundle's rollout, with only these clusters and the waves that have any of them.
@@ -127,226 +142,278 @@ pub fn rollout_within(
     fleet: &Fleet,
     replica: &dyn StatusSource,
     name: &str,
-    covered: &RoaringBitmap,
+    covered: &Clusters,
 ) -> Option<RolloutView> {
-    let (holds, bundle) = (RolloutHolds::new(fleet, replica.planner_inputs()), fleet.bundles().get(name)?);
-    let (rollout, covered) = (bundle.rollout.as_ref()?, Some(covered));
-    let availability = &Availability::sampled(fleet, replica, &holds.inputs().connectivity);
-    let mut view =
-        ViewBuilder { fleet, memory: replica, turns: &holds, availability, name, bundle, rollout, covered }.view();
+    let cx = Context::new(fleet, replica);
+    let availability = Availability::sampled(fleet, replica, &cx.inputs.connectivity);
+    let mut view = view(&cx, &availability, fleet.bundle(name)?, Some(covered));
     view.waves.retain(|wave| wave.clusters > 0);
     view.waves.iter_mut().for_each(|wave| wave.slots = wave.slots.min(wave.clusters));
-    view.clusters = view.waves.iter().map(|wave| wave.clusters).sum();
-    view.healthy = view.waves.iter().map(|wave| wave.healthy).sum();
-    // The readable state can name a failed cluster.
-    Some(RolloutView { rollout: Arc::clone(rollout), history: Vec::new(), ..view })
+    Some(view)
 }
 
-struct ViewBuilder<'a> {
-    /// Limits the counts and problems of each wave.
-    covered: Option<&'a RoaringBitmap>,
-    fleet: &'a Fleet,
-    memory: &'a dyn StatusSource,
-    turns: &'a RolloutHolds<'a>,
-    availability: &'a Availability,
-    name: &'a str,
-    bundle: &'a Bundle,
-    rollout: &'a Arc<Rollout>,
+fn view(cx: &Context<'_>, availability: &Availability, bundle: &Bundle, covered: Option<&Clusters>) -> RolloutView {
+    let name = &bundle.spec.name;
+    let progress = Progress::of(cx.fleet, bundle, availability);
+    let all = covered.map_or_else(|| progress.all.clone(), |covered| &progress.all & covered);
+    let empty = RolloutView { bundle: name.clone(), clusters: all.len(), ..RolloutView::default() };
+    let Some(shown) = Rollout::shown(cx.fleet, bundle) else { return empty };
+    let builder = Builder::new(cx, shown, &progress, availability, all);
+    let (record, deployed) = (shown.shown_record(), deployed(shown));
+    let waves = builder.waves();
+    let phase = match (&builder.remainder, record) {
+        (Some(_), Some(rollback)) if rollback.is_under_way() => Phase::Running,
+        (Some(remainder), _) if !remainder.unhealthy.is_empty() => Phase::Failed,
+        (Some(_), _) => Phase::Done,
+        (None, _) => builder.phase.clone(),
+    };
+    let is_stopping_newer = cx.delivery().arrived(name) > Some(shown.release.number);
+    let mut declared = shown.waves().filter_map(|wave| shown.release.declaration.waves.get(wave));
+    RolloutView {
+        number: record.map_or(0, |record| record.number),
+        release: deployed.map(|own| bundle.release_digest(own.release.content)).unwrap_or_default(),
+        commit: deployed.map(|own| own.commit().to_owned()).unwrap_or_default(),
+        goal: cx.delivery().goal(name),
+        failed_wave: shown
+            .failed_wave()
+            .filter(|_| builder.remainder.is_none() && phase == Phase::Failed)
+            .map(|wave| shown.title(wave)),
+        is_rollback: builder.remainder.is_some(),
+        updated: builder.updated.intersection_len(&builder.all),
+        healthy: builder.healthy.len(),
+        waves,
+        has_queued_goal: is_stopping_newer || shown.queued_behind().is_some(),
+        pinned_by: cx.delivery().pin(name).and_then(|_| shown.decision(Act::RollBack)),
+        expedited_by: shown.decision(Act::Expedite).filter(|_| shown.mark().is_expedited),
+        continues_on_failure: declared.any(|wave| wave.on_failure == OnFailure::Continue),
+        cannot_retry: shown.withdrawn_upstream().is_some(),
+        is_impaired: cx.inputs.connectivity.is_impaired && !cx.inputs.is_hub_outdated && phase == Phase::Running,
+        ended_unix_millis: record.map_or(0, |record| record.ended_unix_millis),
+        phase,
+        ..empty
+    }
 }
 
-/// The clusters as the rollout's summary counts them. The planner's own sets lag behind the connections.
-struct Counted {
-    healthy: RoaringBitmap,
-    failing: RoaringBitmap,
-    failed: RoaringBitmap,
-    recovered: RoaringBitmap,
-    offline: RoaringBitmap,
+/// The sets hold clusters, as the rollout's summary counts them.
+struct Builder<'c, 'a> {
+    cx: &'c Context<'a>,
+    rollout: Rollout<'a>,
+    phase: Phase,
+    /// Set for a rollback.
+    remainder: Option<Remainder>,
+    /// Those that the caller may see.
+    all: Clusters,
+    updated: Clusters,
+    healthy: Clusters,
+    in_flight: Clusters,
+    failing: Clusters,
+    failed: Clusters,
+    recovered: Clusters,
+    offline: Clusters,
 }
 
-impl ViewBuilder<'_> {
-    fn view(&self) -> RolloutView {
-        let (bundle, rollout) = (self.bundle, self.rollout);
-        let groups = self.turns.groups(self.name, bundle, rollout);
-        let inputs = self.turns.inputs();
-        let all = || groups.values().flatten();
-        let off_goal: RoaringBitmap = all().filter(|at| !bundle.has_goal(*at) && !rollout.is_ahead(*at)).collect();
-        let has_goal: RoaringBitmap = all().collect::<RoaringBitmap>() - &off_goal;
-        let is_healthy =
-            |at: &u32| self.fleet.by_number(*at).is_some_and(|(_, known)| self.fleet.is_healthy(bundle, known));
-        let settled: RoaringBitmap = has_goal.iter().filter(is_healthy).collect();
-        let healthy = &settled - &inputs.connectivity.disconnected;
-        self.turns.set_scope(off_goal.clone());
-        let window_closed =
-            if rollout.skips_gates() { RoaringBitmap::new() } else { inputs.window_closed(&rollout.policy, &groups) };
-        let rollout_inputs = RolloutInputs {
-            handed_over: &RoaringBitmap::new(),
-            groups: &groups,
-            off_goal: &off_goal,
-            targeted: &bundle.goal().key_set(),
-            missed: &bundle.proofs.missed().0,
-            holds: &self.turns.decision(self.memory, self.name, bundle).holds,
-            connectivity: &inputs.connectivity,
-            healthy: &healthy,
-            apply_failed: &bundle.reports.apply_failed(),
-            failing: &bundle.failing(),
-            has_waiting_fix: false,
-            with_untried_values: &RoaringBitmap::new(),
-            absent_canaries: &hub_desired::waves::WaveMembers::new(),
-            has_later_stage: self.fleet.has_later_stage(self.name, bundle),
-            window_closed: &window_closed,
-            now_millis: inputs.now_millis,
+impl<'c, 'a> Builder<'c, 'a> {
+    fn new(
+        cx: &'c Context<'a>,
+        rollout: Rollout<'a>,
+        progress: &Progress,
+        availability: &Availability,
+        all: Clusters,
+    ) -> Self {
+        let own = &rollout.app.deployments;
+        let remainder = rollout.rollback().map(|_| Remainder::of(rollout));
+        let remainder = remainder.filter(|remainder| !is_without_effect(rollout, remainder));
+        let in_stage = |all: &Clusters| places::clusters_of(&(all & rollout.own.places()));
+        let healthy = progress.healthy(rollout) & &all;
+        let offline = &availability.disconnected | &cx.inputs.connectivity.offline;
+        let (updated, in_flight, failed) = match &remainder {
+            Some(remainder) => (
+                in_stage(own.flags.get(&Flag::Returned)),
+                in_stage(&remainder.updating),
+                in_stage(&remainder.unhealthy),
+            ),
+            None => {
+                let updated = in_stage(own.runs.get(&rollout.release.version()));
+                let failed = failed_with(rollout) | &progress.failed;
+                (updated.clone(), updated - &healthy - &failed, failed)
+            }
         };
-        let offline =
-            (&self.availability.disconnected & &inputs.connectivity.disconnected) | &inputs.connectivity.offline;
-        let counted = Counted {
-            healthy: settled - &offline - stranded(bundle),
-            failing: failing::clusters(bundle, &inputs.connectivity),
-            failed: broken_earlier(bundle, self.availability) | &rollout.failed.0,
-            recovered: recovered(bundle, rollout),
+        let blamed =
+            hub_releases::failing(&rollout.delivery.rules, rollout.app).into_iter().map(|blame| blame.clusters);
+        Self {
+            cx,
+            rollout,
+            phase: rollout.phase(),
+            remainder,
+            all,
+            updated,
+            failing: (in_stage(&blamed.union()) & &in_flight) - &offline,
+            recovered: if has_failed_by_gate(rollout) { Clusters::new() } else { &failed & &healthy },
+            healthy,
+            in_flight,
+            failed,
             offline,
-        };
-        RolloutView {
-            bundle: self.name.to_owned(),
-            rollout: with_readable_state(bundle, rollout),
-            clusters: all().count() as u64,
-            healthy: counted.healthy.len(),
-            waves: groups.keys().map(|group| self.wave(group, &counted, &rollout_inputs)).collect(),
-            has_queued_goal: bundle.goals.queued().is_some(),
-            pinned: bundle.goals.pinned().clone(),
-            is_impaired: inputs.connectivity.halts(rollout) && !inputs.is_hub_outdated,
-            history: bundle.past.rollouts().iter().cloned().collect(),
         }
     }
 
-    fn wave(&self, group: &WaveGroup, counted: &Counted, inputs: &RolloutInputs<'_>) -> WaveView {
+    /// A wave without clusters is left out, unless it has an approval.
+    fn waves(&self) -> Vec<WaveView> {
+        let reports = rollout_activity::reports(self.cx, self.rollout);
+        let is_telling =
+            |report: &&WaveReport| !report.members.is_empty() || self.rollout.approvals_needed(report.index) > 0;
+        reports.iter().filter(is_telling).map(|report| self.wave(report)).collect()
+    }
+
+    fn state(&self, report: &WaveReport, members: &Clusters) -> WaveState {
+        if let Some(remainder) = &self.remainder {
+            return match () {
+                () if !self.failed.is_disjoint(members) => WaveState::Failed,
+                () if (&remainder.due | &remainder.updating).is_disjoint(&report.members) => WaveState::Done,
+                () => WaveState::Running,
+            };
+        }
         let rollout = self.rollout;
-        let mut members = inputs.groups.get(group).cloned().unwrap_or_default();
-        self.covered.into_iter().for_each(|covered| members &= covered);
-        let (state, slots) = rollout::wave_state(rollout, inputs, group);
-        let healthy = &members & &counted.healthy;
-        let in_flight = (&members & &rollout.moved.0) - inputs.off_goal - &healthy;
-        let failed = &members & &counted.failed;
-        let (problems, problems_more) = self.problems((group, &members), &in_flight, counted, inputs);
-        let began = rollout.entered.iter().rev().find(|(entered, _)| entered == group);
+        match &self.phase {
+            Phase::Failed if rollout.failed_wave() == Some(report.index) => WaveState::Failed,
+            _ if rollout.progress(report.index) == Mark::Passed => WaveState::Done,
+            _ if rollout.front() != Some(report.index) => WaveState::Pending,
+            Phase::Paused(_) => WaveState::Paused,
+            Phase::Failed | Phase::Aborted(_) | Phase::Superseded => WaveState::Aborted,
+            _ if matches!(report.hold, Some(Hold::Approval | Hold::Stopped)) => WaveState::AwaitingApproval,
+            _ if rollout.progress(report.index) == Mark::Waiting => WaveState::Pending,
+            _ if report.soak.is_some() || !report.unmeasured.is_empty() && report.unmeasured == report.awaited => {
+                WaveState::Soaking
+            }
+            _ => WaveState::Running,
+        }
+    }
+
+    fn wave(&self, report: &WaveReport) -> WaveView {
+        let (rollout, index) = (self.rollout, report.index);
+        let members = places::clusters_of(&report.members) & &self.all;
+        let state = self.state(report, &members);
+        let count = |clusters: &Clusters| members.intersection_len(clusters);
+        let count_held = |hold: Hold| count(&places::clusters_of(&held_by(report, hold)));
+        let (problems, problems_more) = self.problems(report, &members, state);
+        let record = if self.remainder.is_some() { None } else { rollout.record() };
+        let approvers = if self.remainder.is_some() { Vec::new() } else { rollout.approvers(index) };
+        let given = rollout.release.marks.waves.get(index).map_or(0, |mark| mark.approvals);
+        let lacks_approval = given < rollout.approvals_needed(index);
+        let people = rollout.delivery.approvers(rollout.app.id, rollout.release.number, index);
+        let people = people.iter().map(|people| people.count).max().filter(|_| rollout.approvals_needed(index) > 0);
         WaveView {
-            title: title(&rollout.policy, group),
-            wave: group.wave,
+            title: rollout.title(index),
+            wave: rollout.notes.waves.get(index).map_or(0, |group| group.wave),
             state,
-            soak_remaining_millis: if let WaveState::Soaking(until) = state {
-                until.saturating_sub(inputs.now_millis)
-            } else {
-                0
-            },
-            slots,
+            soak_remaining_millis: report
+                .soak
+                .filter(|_| state == WaveState::Soaking)
+                .map_or(0, |soak| soak.left_secs * 1_000),
+            slots: report.slots.unwrap_or(report.members.len()),
             clusters: members.len(),
-            healthy: healthy.len(),
-            in_flight: (&in_flight - &failed).len(),
-            failing: (&in_flight - &failed).intersection_len(&counted.failing),
-            failed: failed.len(),
-            recovered: failed.intersection_len(&counted.recovered),
-            offline: members.intersection_len(&counted.offline),
-            window_closed: if state == WaveState::InProgress {
-                ((&members & inputs.off_goal)
-                    & ((inputs.window_closed - &inputs.connectivity.offline) - &inputs.holds.of(Reason::Guard)))
-                    .len()
-            } else {
-                0
-            },
-            held: (&members & inputs.off_goal).intersection_len(&inputs.holds.of(Reason::Guard)),
-            began_unix_millis: began.map_or(0, |(_, at)| *at),
-            needs_approval: state == WaveState::Approval
-                || state == WaveState::Later && WaveProgress::of(self.bundle, rollout).lacks_approval(group.wave),
-            approved: rollout.approval_of(group.wave).cloned(),
-            approvals_required: rollout.approvers_of(group.wave).map_or(0, |(required, _)| required.count),
-            approvers: rollout.approvers_of(group.wave).map(|(_, given)| given.to_vec()).unwrap_or_default(),
+            healthy: count(&self.healthy),
+            in_flight: count(&self.in_flight),
+            failing: count(&self.failing),
+            failed: count(&self.failed),
+            recovered: count(&self.recovered),
+            offline: count(&self.offline),
+            window_closed: if state == WaveState::Running { count_held(Hold::Window) } else { 0 },
+            held: if self.is_guarded(report) { count_held(Hold::Obstacle(Obstacle::Refused)) } else { 0 },
+            began_unix_millis: record.and_then(|record| record.wave(index)).map_or(0, |wave| wave.began_unix_millis),
+            approved: approvers.last().filter(|_| !lacks_approval).cloned(),
+            needs_approval: state == WaveState::AwaitingApproval || state == WaveState::Pending && lacks_approval,
+            approvals_required: people.unwrap_or(0),
+            approvers: if people.is_some() { approvers } else { Vec::new() },
             problems,
             problems_more,
-            metric_gate: (rollout.gate_without_data().or(rollout.gate_failure()))
-                .filter(|_| rollout.current.as_ref() == Some(group))
+            metric_gate: gate_reason(rollout, index)
+                .filter(|_| self.remainder.is_none() && state != WaveState::Done)
                 .map(str::to_owned),
         }
     }
 
-    fn unfinished_pull(&self, cluster: u32) -> Option<&proto_model::prepull::Progress> {
-        self.rollout.prepulls.progress.get(&cluster).filter(|progress| !progress.is_complete())
+    /// The other refusal is `may.rollouts`.
+    fn is_guarded(&self, report: &WaveReport) -> bool {
+        !held_by(report, Hold::Obstacle(Obstacle::Refused)).is_empty()
+            && self.cx.held_deletions(self.rollout.own.name).iter().any(|held| held.content.is_some())
     }
 
     /// The clusters of a wave that need attention, and the number of those that are not named.
-    fn problems(
-        &self,
-        (group, members): (&WaveGroup, &RoaringBitmap),
-        in_flight: &RoaringBitmap,
-        Counted { failing, failed, recovered, offline, .. }: &Counted,
-        inputs: &RolloutInputs<'_>,
-    ) -> (Vec<ClusterProblem>, u64) {
-        let rollout = self.rollout;
-        let failed = members & failed;
-        let mut awaited = rollout::awaited(rollout, inputs, group) - &failed;
-        self.covered.into_iter().for_each(|covered| awaited &= covered);
-        let pulling: RoaringBitmap =
-            members.iter().filter(|cluster| self.unfinished_pull(*cluster).is_some()).collect();
-        let active = in_flight | &failed | &awaited | &pulling;
-        let held = match rollout.state == State::Running && rollout.current.as_ref() == Some(group) {
-            true => ((inputs.holds.left_behind() | offline) & members & inputs.off_goal) - &active,
-            false => RoaringBitmap::new(),
-        };
-        let mut listed: Vec<u32> = active.iter().collect();
-        // List failed clusters first, because operators look for them.
-        listed.sort_by_key(|cluster| {
-            let is_routine = pulling.contains(*cluster) && rollout.prepulls.problem(*cluster).is_none();
-            (!failed.contains(*cluster), !failing.contains(*cluster), !awaited.contains(*cluster), is_routine, *cluster)
+    fn problems(&self, report: &WaveReport, members: &Clusters, state: WaveState) -> (Vec<ClusterProblem>, u64) {
+        let content = self.rollout.release.content;
+        let pulls = self.rollout.own.bundle.pull_progress.iter().filter(|(place, (own, progress))| {
+            *own == content && !progress.is_complete() && !report.arrived.contains(**place)
         });
-        listed.extend(&held);
+        let pulling = places::clusters_of(&(Clusters::from_iter(pulls.map(|(place, _)| *place)) & &report.members));
+        let is_away = |hold: &Hold| {
+            matches!(
+                hold,
+                Hold::Offline | Hold::Suspended | Hold::Frozen | Hold::Recovery | Hold::Obstacle(Obstacle::Unfit)
+            )
+        };
+        let away = report.held.iter().filter(|(hold, _)| is_away(hold)).map(|(_, places)| places).union();
+        let behind = places::clusters_of(&(&report.members - &report.arrived - &report.ahead - &report.skipped));
+        let away = match state {
+            WaveState::Running | WaveState::Soaking if self.remainder.is_none() => {
+                places::clusters_of(&away) | (behind & &self.offline)
+            }
+            _ => Clusters::new(),
+        };
+        let is_stalled = report.awaited.is_empty() && matches!(report.hold, Some(Hold::Wave(Some(_))));
+        let awaited = if is_stalled {
+            away.clone()
+        } else {
+            (&away & places::clusters_of(&report.awaited)) - &self.cx.now.online
+        };
+        let mut rest = members.clone();
+        let mut listed = Vec::new();
+        for clusters in [&self.failed, &self.failing, &awaited, &self.in_flight, &pulling, &away] {
+            listed.extend(clusters & &rest);
+            rest -= clusters;
+        }
+        let active = [&self.failed, &awaited, &self.in_flight, &pulling].union();
         let problem = |&cluster: &u32| {
-            let (name, _) = self.fleet.by_number(cluster)?;
+            let name = self.cx.cluster_name(cluster)?;
             Some(ClusterProblem {
                 cluster: name.to_owned(),
-                has_failed: failed.contains(cluster),
-                has_recovered: recovered.contains(cluster),
-                is_failing: failing.contains(cluster),
+                has_failed: self.failed.contains(cluster),
+                has_recovered: self.recovered.contains(cluster),
+                is_failing: self.failing.contains(cluster),
                 is_awaited: awaited.contains(cluster),
                 is_pulling: pulling.contains(cluster),
-                is_held: held.contains(cluster),
-                message: match failing.contains(cluster) && !rollout.blocked.contains(cluster) {
-                    true => failing::cause(self.fleet, self.memory, self.name, self.bundle, cluster).into(),
-                    false => self.problem_message(name, cluster, inputs),
-                },
+                is_held: !active.contains(cluster),
+                message: self.problem_message(name, cluster),
             })
         };
         (listed.iter().take(NAMED_MAX).filter_map(problem).collect(), listed.len().saturating_sub(NAMED_MAX) as u64)
     }
 
     /// A cluster's problem, from its spoke's report if there is one.
-    fn problem_message(&self, name: &str, cluster: u32, inputs: &RolloutInputs<'_>) -> String {
-        if super::verdicts::has_left_wave(self.bundle, cluster) {
-            return "it has left the wave".into();
+    fn problem_message(&self, cluster: &str, number: u32) -> String {
+        let (cx, name) = (self.cx, self.rollout.own.name);
+        let recorded =
+            self.rollout.record().filter(|_| self.remainder.is_none()).and_then(|record| record.failure_of(number));
+        let is_undone = self
+            .rollout
+            .own
+            .bundle
+            .running(number)
+            .is_some_and(|(_, own)| own.has(number, hub_delivery::facts::Status::CutOff));
+        match recorded {
+            _ if self.failing.contains(number) => failing::cause(cx, name, number).into(),
+            _ if self.recovered.contains(number) => "healthy again".into(),
+            Some(failed) if is_undone || self.healthy.contains(number) => problem::describe_cause(&failed.cause),
+            _ if cx.inputs.connectivity.disconnected.contains(number) => {
+                if cx.replica.awaits_reconnect(cluster) { RECONNECTING } else { "the spoke is not connected" }.into()
+            }
+            Some(failed) if !self.updated.contains(number) => problem::describe_cause(&failed.cause),
+            _ => {
+                let hold = hold::view(cx, name, number).and_then(|view| view.deployment.hold);
+                let hold = hold.filter(|_| {
+                    !self.updated.contains(number) || cx.report(name, number).is_none_or(|report| report.suspended)
+                });
+                hold.map_or_else(|| reported_text(cx, name, number), |hold| hold.message.to_string())
+            }
         }
-        if inputs.connectivity.disconnected.contains(cluster) && !self.bundle.reports.reverted().contains(cluster) {
-            let is_unknown = self.memory.awaits_reconnect(name);
-            return if is_unknown { super::replica::RECONNECTING } else { "the spoke is not connected" }.into();
-        }
-        if self.rollout.failed.contains(cluster) && inputs.off_goal.contains(cluster) {
-            return "the spoke was offline when its wave started".into();
-        }
-        // For a cluster that already has the goal, the spoke's report is more useful.
-        let is_held = inputs.off_goal.contains(cluster)
-            || inputs.holds.reasons(cluster).next().is_some()
-            || self.bundle.finding(cluster).is_some_and(|finding| !finding.effect.counts_against_release());
-        if is_held && let Some(hold) = super::hold::own_hold(self.fleet, self.memory, self.name, self.bundle, cluster) {
-            return hold.message.into();
-        }
-        if let Some(progress) = self.unfinished_pull(cluster) {
-            return super::prepull::describe(progress);
-        }
-        if self.bundle.is_passing(cluster) {
-            let stored = self.rollout.failure_causes.get(&cluster);
-            let by_gate = stored.filter(|stored| stored.is_by_metric_gate());
-            return by_gate.map_or_else(|| "healthy again".into(), |cause| cause.to_string());
-        }
-        let status = self
-            .fleet
-            .delivery()
-            .reported_failure(self.name, self.bundle, cluster, |bundle| self.memory.report(name, bundle));
-        super::problem::describe_cause(&status)
     }
 }

@@ -1,37 +1,35 @@
-//! How far a bundle is from what Git asks for, as sets of cluster numbers.
+//! How far a bundle's clusters are with the release that has arrived at its stage, as sets of cluster numbers.
 
-use hub_core::planner::{Connectivity, PlannerInputs, WaveProgress};
-use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Column, Fleet, PairId};
-use hub_desired::waves::{GroupMembers, wave_label};
+use hub_core::inputs::Connectivity;
+use hub_core::state::Fleet;
+use hub_delivery::facts::{Bundle, Pairs, Status};
+use hub_releases::facts::{Clusters, Flag, Union, Verdict, places};
 use proto_model::failure::Failure;
-use proto_model::{Health, Sync, time};
-use roaring::RoaringBitmap;
+use proto_model::verdict::Verdict as Reported;
+use proto_model::{Health, Sync};
 
-use super::hold_kind::{Hold, HoldKind};
-use super::message::{Message, advice};
-use super::problem;
+use super::context::Context;
+use super::message::Message;
+use super::problem::{self, ClusterStatus};
 use super::replica::{ConnectionState, StatusSource};
-use super::rollout_stop::active_rollout;
-use super::words::{count_clusters, with_more};
-
-/// Finds a bundle's hold in one cluster. It is passed down, because a wave's hold quotes that of a cluster in it.
-pub(super) type OwnHold = fn(&Fleet, &dyn StatusSource, &str, &Bundle, u32) -> Option<Hold>;
+use super::rollout_model::Rollout;
+use super::rollout_stop::Remainder;
+use super::{bundle_stage, failing};
 
 /// The clusters whose reports say nothing about the present, or that Git no longer covers.
 #[derive(Clone)]
-pub(super) struct Availability {
+pub(crate) struct Availability {
     /// Offline, observing or not joined.
-    pub(super) disconnected: RoaringBitmap,
+    pub(crate) disconnected: Clusters,
     /// Not resynchronized since a hub recovery.
-    unsynced: RoaringBitmap,
+    unsynced: Clusters,
     /// No longer declared in Git. They keep their releases until an operator removes them.
-    undeclared: RoaringBitmap,
+    undeclared: Clusters,
 }
 
 impl Availability {
     /// From the leader's sample, without the clusters that are back or have yet to return after a restart or failover.
-    pub(super) fn sampled(fleet: &Fleet, replica: &dyn StatusSource, connectivity: &Connectivity) -> Self {
+    pub(crate) fn sampled(fleet: &Fleet, replica: &dyn StatusSource, connectivity: &Connectivity) -> Self {
         let is_away = |number: &u32| {
             let state = fleet.by_number(*number).map(|(name, record)| ConnectionState::read(replica, name, record));
             !matches!(state, Some(ConnectionState::Connected | ConnectionState::Unknown))
@@ -41,8 +39,8 @@ impl Availability {
         Self::new(fleet, away)
     }
 
-    pub(super) fn new(fleet: &Fleet, mut disconnected: RoaringBitmap) -> Self {
-        let (mut unsynced, mut undeclared) = (RoaringBitmap::new(), RoaringBitmap::new());
+    pub(crate) fn new(fleet: &Fleet, mut disconnected: Clusters) -> Self {
+        let (mut unsynced, mut undeclared) = (Clusters::new(), Clusters::new());
         for cluster in fleet.clusters().values() {
             if cluster.key.is_none() || cluster.observing {
                 disconnected.insert(cluster.number);
@@ -57,139 +55,141 @@ impl Availability {
     }
 }
 
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// Clusters that should have the bundle, have it, or are removing it.
-    pub(super) all: RoaringBitmap,
-    /// Clusters that last reported passing with their assignment, whatever it is.
-    reported: RoaringBitmap,
+    pub(crate) all: Clusters,
+    /// Clusters that last reported passing with their entry, whatever it is.
+    reported: Clusters,
     /// Those of them that are connected.
-    pub(super) settled: RoaringBitmap,
-    /// Settled clusters that are assigned what Git asks for.
-    pub(super) ready: RoaringBitmap,
-    /// Disconnected clusters that last reported passing with what Git asks for, and so need nothing.
-    pub(super) ready_when_last_seen: RoaringBitmap,
-    /// Clusters that failed on what Git asks for and have not recovered.
-    pub(super) failed: RoaringBitmap,
+    pub(crate) settled: Clusters,
+    /// Clusters whose entry is that of the current release.
+    pub(crate) at_goal: Clusters,
+    /// Settled clusters that have the current release.
+    pub(crate) ready: Clusters,
+    /// Disconnected clusters that last reported passing with it, and so need nothing.
+    pub(crate) ready_when_last_seen: Clusters,
+    /// Clusters that have failed with it or are broken after its rollout, and have not recovered.
+    pub(crate) failed: Clusters,
 }
 
 impl Progress {
-    pub(super) fn of(bundle: &Bundle, availability: &Availability) -> Self {
-        let Availability { disconnected, unsynced, undeclared, .. } = availability;
-        let (wanted, ..) = bundle.goals.wanted();
-        let targeted = wanted.key_set();
-        let off_goal = wanted.changed_set(bundle.assigned());
-        let at_goal = &targeted - &off_goal;
-        let mut all = targeted | off_goal | &bundle.assignments.removing().0;
-        if bundle.declaration.declared() {
+    pub(crate) fn of(fleet: &Fleet, bundle: &Bundle, availability: &Availability) -> Self {
+        let Availability { disconnected, unsynced, undeclared } = availability;
+        let current = Rollout::current(fleet, bundle);
+        let removing = bundle.with_status(Status::Removing);
+        let targeted = targeted(bundle, current);
+        let mut all = &targeted | bundle.assigned() | &removing;
+        if bundle.spec.is_declared {
             all -= undeclared;
         }
-        let reported = bundle.passing() & &all;
-        let mut failed = &*bundle.reports.with_sync(Sync::Failed) & (&at_goal | &bundle.assignments.removing().0);
-        failed |= (&*bundle.reports.with_health(Health::Degraded) & &at_goal) - &reported;
-        failed -= disconnected | excused_after_rollout(bundle);
-        if let Some(rollout) = active_rollout(bundle).filter(|rollout| !rollout.is_rollback) {
-            // The rollout gives the clusters that it updated until their deadline.
-            failed -= &rollout.moved.0;
-            let recorded = (&rollout.failed.0 - (&reported & &at_goal)) - (&rollout.skipped.0 & disconnected);
-            failed |= if bundle.goals.queued().is_some() { recorded & &at_goal } else { recorded };
-        }
-        let mut ready_when_last_seen = (&reported & disconnected & &at_goal) - unsynced - &bundle.reports.reverted().0;
-        if let Some(rollout) = &bundle.rollout {
+        let passing =
+            bundle.with_status(Status::Sync(Sync::Applied)) & bundle.with_status(Status::Verdict(Reported::Passing));
+        let reported = (passing & &all) - &removing - bundle.with_status(Status::CutOff);
+        let at_goal = current.map_or_else(|| &targeted - bundle_stage::outdated(bundle), with_release) & &all;
+        let settled = &reported - disconnected - unsynced;
+        let mut ready_when_last_seen =
+            (&reported & disconnected & &at_goal) - unsynced - bundle.with_status(Status::Compared);
+        let broken =
+            bundle.with_status(Status::Sync(Sync::Failed)) | bundle.with_status(Status::Verdict(Reported::Failing));
+        let mut failed = (broken & (&at_goal | removing)) - disconnected - bundle.with_status(Status::Dependency);
+        if let Some(current) = current {
+            let on_trial = on_trial(current);
             // These went offline before their soak had ended, and the release may be the cause.
-            ready_when_last_seen -= rollout.unhealthy.key_set();
+            ready_when_last_seen -= &on_trial;
+            failed = (failed - on_trial) | (failed_with(current) - (&reported & &at_goal));
         }
-        let settled = (&reported - disconnected) - unsynced;
-        Self { ready: &settled & at_goal, ready_when_last_seen, failed: failed & &all, reported, settled, all }
-    }
-
-    /// The settled clusters that have the current rollout's release, which is not what Git asks for while that is queued.
-    pub(super) fn on_release(&self, bundle: &Bundle) -> RoaringBitmap {
-        match active_rollout(bundle).filter(|rollout| rollout.is_rollback || bundle.goals.queued().is_some()) {
-            Some(rollout) => {
-                let ahead = rollout.turns.ahead.0.clone();
-                ((assigned_to(bundle, bundle.goal()) | ahead) & &self.settled) - stranded(bundle)
-            }
-            None => self.ready.clone(),
+        Self {
+            ready: &settled & &at_goal,
+            ready_when_last_seen,
+            failed: failed & &all,
+            reported,
+            settled,
+            at_goal,
+            all,
         }
     }
 
     /// The clusters that a rollback has restored, or had nothing to undo in.
-    pub(super) fn restored(&self, bundle: &Bundle) -> RoaringBitmap {
-        // A cluster sends no report on a bundle that it does not have, as after the rollback of a rename.
-        let mut without_bundle = &self.all - bundle.assigned().key_set() - &bundle.assignments.removing().0;
-        if bundle.is_rolling_back() {
-            without_bundle -= bundle.goal().key_set();
+    pub(crate) fn restored(&self, undone: Rollout<'_>) -> Clusters {
+        // A cluster sends no report on a bundle that it does not have.
+        let bundle = undone.own.bundle;
+        let without_bundle = &self.all - bundle.assigned() - bundle.with_status(Status::Removing);
+        (without_bundle | &self.reported) - places::clusters_of(&Remainder::of(undone).all())
+    }
+
+    /// The clusters that are healthy on the rollout's release or, once that is rolled back, without it.
+    pub(crate) fn healthy(&self, rollout: Rollout<'_>) -> Clusters {
+        match rollout.rollback() {
+            Some(_) => self.restored(rollout) & &self.settled,
+            None => with_release(rollout) & &self.settled,
         }
-        (without_bundle | &self.reported) - bundle.assignments.unrestored().key_set()
-    }
-
-    /// The clusters that lists and details count as failed.
-    pub(super) fn counted_as_failed(&self, bundle: &Bundle, availability: &Availability) -> RoaringBitmap {
-        let rollout = active_rollout(bundle).filter(|rollout| has_failed_by_gate(rollout));
-        let by_gate = rollout.map(|rollout| &rollout.failed.0 & &self.all).unwrap_or_default();
-        by_gate | &self.failed | broken_earlier(bundle, availability)
     }
 }
 
-/// The clusters that keep the release which a rollback undoes, because its goal has nothing else for them.
-pub(super) fn stranded(bundle: &Bundle) -> RoaringBitmap {
-    let unrestored = bundle.assignments.unrestored().keys().copied().filter(|_| bundle.is_rolling_back());
-    unrestored.filter(|cluster| bundle.has_goal(*cluster) && !bundle.can_restore(*cluster)).collect()
+/// The clusters to which the current release gives the bundle. A first stage has those of Git's head until it has one.
+fn targeted(bundle: &Bundle, current: Option<Rollout<'_>>) -> Clusters {
+    match current {
+        Some(current) => {
+            places::clusters_of(&(goal(current).map(Pairs::clusters).unwrap_or_default() & current.own.places()))
+        }
+        None if bundle.spec.promoted_from.is_some() => Clusters::new(),
+        None => bundle.wanted.clusters(),
+    }
 }
 
-/// The clusters in which a finished release does not work, and another bundle is the likelier cause.
-pub(super) fn excused_after_rollout(bundle: &Bundle) -> RoaringBitmap {
-    if bundle.is_soaking() { RoaringBitmap::new() } else { bundle.with_effect(hub_core::state::Effect::is_excuse) }
+pub(super) fn goal(rollout: Rollout<'_>) -> Option<&Pairs> {
+    rollout.own.bundle.goals.get(&rollout.release.content)
+}
+
+/// The clusters whose entry is the bundle's part of the release, whichever release has brought it.
+pub(super) fn with_release(rollout: Rollout<'_>) -> Clusters {
+    let (bundle, own) = (rollout.own.bundle, rollout.own.places());
+    let Some(goal) = goal(rollout) else { return Clusters::new() };
+    let first = goal.clusters() & own;
+    let same = bundle
+        .entries
+        .values()
+        .map(|entries| (&first & entries.released.clusters()) - entries.released.differences(goal));
+    let further = places::extra(&first).filter(|place| goal.get(*place) == bundle.released(places::cluster_of(*place)));
+    let all = same.union() | Clusters::from_iter(further.map(places::cluster_of));
+    all - bundle.with_status(Status::CutOff)
+}
+
+/// The clusters whose trial has yet to pass or fail.
+fn on_trial(rollout: Rollout<'_>) -> Clusters {
+    let own = &rollout.app.deployments;
+    let released = own.runs.select(|version| version.release.is_some()) & rollout.own.places();
+    let finished = rollout.app.last_finished(rollout.stage);
+    let recent = own.runs.select(|version| version.release > finished) & own.verdict.get(&Verdict::Failing);
+    places::clusters_of(&((&released - own.flags.get(&Flag::Passed)) | (recent & released)))
+}
+
+/// The clusters that have failed with the release, or that a metric gate or `offline: fail` has failed.
+pub(super) fn failed_with(rollout: Rollout<'_>) -> Clusters {
+    let tried = rollout.app.failed_with(rollout.release.content, rollout.own.places());
+    places::clusters_of(&tried) | recorded_failures(rollout)
+}
+
+fn recorded_failures(rollout: Rollout<'_>) -> Clusters {
+    let record = rollout.record().filter(|_| rollout.has_failed());
+    record.iter().flat_map(|record| &record.failed).map(|failed| failed.cluster).collect()
 }
 
 /// A metric gate fails clusters that are healthy, so they have nothing to recover from.
-fn has_failed_by_gate(rollout: &Rollout) -> bool {
-    rollout.failure_causes.values().any(|cause| cause.is_by_metric_gate())
-}
-
-/// The failed clusters in which the release works again.
-pub(super) fn recovered(bundle: &Bundle, rollout: &Rollout) -> RoaringBitmap {
-    let works = |cluster: &u32| bundle.has_goal(*cluster) && bundle.is_passing(*cluster);
-    if has_failed_by_gate(rollout) { RoaringBitmap::new() } else { rollout.failed.0.iter().filter(works).collect() }
-}
-
-/// A new cluster starts another rollout of a finished release, which must not hide where that release is broken.
-pub(super) fn broken_earlier(bundle: &Bundle, availability: &Availability) -> RoaringBitmap {
-    let last = bundle.past.rollouts().back().filter(|last| last.state == State::Done && !last.is_rollback);
-    let repeats =
-        |rollout: &&Rollout| rollout.revision.is_some() && rollout.revision == last.and_then(|last| last.revision);
-    let Some(rollout) = active_rollout(bundle).filter(|rollout| rollout.state == State::Running).filter(repeats) else {
-        return RoaringBitmap::new();
-    };
-    let broken = (bundle.reports.apply_failed() | &*bundle.reports.with_health(Health::Degraded))
-        - bundle.passing()
-        - &availability.disconnected;
-    let had_release = |cluster: &u32| bundle.has_goal(*cluster) && rollout.previous_pairs.get(cluster) != Some(&None);
-    broken.into_iter().filter(had_release).collect()
-}
-
-/// The clusters that are assigned their pair in `goal`.
-pub(super) fn assigned_to(bundle: &Bundle, goal: &Column<PairId>) -> RoaringBitmap {
-    goal.key_set() - goal.changed_set(bundle.assigned())
+pub(super) fn has_failed_by_gate(rollout: Rollout<'_>) -> bool {
+    let record = rollout.record().filter(|_| rollout.has_failed());
+    record.is_some_and(|record| record.failed.iter().any(|failed| failed.cause.is_by_metric_gate()))
 }
 
 /// The cause or state of the first of `clusters`; `None` if there is none.
-pub(super) fn describe_clusters(
-    fleet: &Fleet,
-    replica: &dyn StatusSource,
-    (name, bundle): (&str, &Bundle),
-    clusters: &RoaringBitmap,
-) -> Option<Message> {
+pub(crate) fn describe_in(cx: &Context<'_>, name: &str, clusters: &Clusters) -> Option<Message> {
     let status = |number: u32| {
-        let Some((cluster, record)) = fleet.by_number(number) else {
+        let Some((cluster, record)) = cx.fleet.by_number(number) else {
             return ("a removed cluster", (&Failure::Offline).into());
         };
-        let status = match ConnectionState::read(replica, cluster, record) {
-            ConnectionState::Connected => {
-                (&fleet.delivery().reported_failure(name, bundle, number, |bundle| replica.report(cluster, bundle)))
-                    .into()
-            }
-            ConnectionState::Unknown => problem::ClusterStatus::State("expected to reconnect".into()),
+        let status = match ConnectionState::read(cx.replica, cluster, record) {
+            ConnectionState::Connected => reported_status(cx, name, number),
+            ConnectionState::Unknown => ClusterStatus::State("expected to reconnect".into()),
             ConnectionState::Offline | ConnectionState::NotJoined => (&Failure::Offline).into(),
         };
         (cluster, status)
@@ -197,133 +197,27 @@ pub(super) fn describe_clusters(
     problem::of_clusters(clusters.iter().map(status), clusters.len(), "is")
 }
 
-/// Names the soak of the current wave; `None` unless its updated clusters are soaking at fleet time `now_millis`.
-pub(super) fn describe_soak(bundle: &Bundle, rollout: &Rollout, now_millis: u64) -> Option<String> {
-    let group = rollout.current.as_ref()?;
-    let secs = rollout.policy.waves.get(group.wave as usize)?.soak.secs;
-    let is_soaking = WaveProgress::of(bundle, rollout).is_soaking();
-    let wave = wave_label(&rollout.policy, group);
-    if let Some(hold) = describe_gate_hold(rollout) {
-        Some(hold)
-    } else if is_soaking && secs > 0 && now_millis < rollout.soak_end() {
-        Some(format!("{wave} is soaking for {}", time::format_duration(secs)))
-    } else {
-        (is_soaking && rollout.awaits_gates()).then(|| format!("{wave} is waiting for its metric gates to pass"))
+/// The first problem in a cluster's report, or else its sync and health.
+pub(super) fn reported_status(cx: &Context<'_>, name: &str, cluster: u32) -> ClusterStatus {
+    if cx.report(name, cluster).is_some_and(|report| !report.problems.is_empty()) {
+        return ClusterStatus::Cause(failing::cause(cx, name, cluster));
     }
-}
-
-/// Set while the current wave's soak or metric gates are still to come, because it counts some cluster as not healthy.
-/// That includes one that has only just reconnected. Offline clusters delay this only until the others have soaked.
-pub(super) fn describe_coming_soak(
-    bundle: &Bundle,
-    rollout: &Rollout,
-    disconnected: &RoaringBitmap,
-    now_millis: u64,
-) -> Option<String> {
-    let group = rollout.current.as_ref()?;
-    let secs = rollout.policy.waves.get(group.wave as usize)?.soak.secs;
-    if !rollout.is_in_progress() || rollout.skips_gates() || secs == 0 && !rollout.awaits_gates() {
-        return None;
-    }
-    let unhealthy: RoaringBitmap = rollout.unhealthy.key_set();
-    let awaited = unhealthy - &rollout.failed.0 - &rollout.skipped.0 - bundle.without_evidence();
-    let is_coming = !awaited.is_subset(disconnected) || !awaited.is_empty() && now_millis < rollout.soak_end();
-    let check =
-        if secs > 0 { format!("soaks for {}", time::format_duration(secs)) } else { "checks its metric gates".into() };
-    is_coming.then(|| format!("{} {check} once its clusters are healthy", wave_label(&rollout.policy, group)))
-}
-
-/// Set while the current wave's metric gates have no data.
-pub(super) fn describe_gate_hold(rollout: &Rollout) -> Option<String> {
-    let reason = rollout.gate_without_data()?;
-    Some(format!("{} is held because {reason}", wave_label(&rollout.policy, rollout.current.as_ref()?)))
-}
-
-/// The offline and suspended clusters that the current wave waits for; empty if it also waits for anything else.
-pub(super) fn awaited_clusters(bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
-    active_rollout(bundle).map(|rollout| WaveProgress::of(bundle, rollout).absent(offline)).unwrap_or_default()
-}
-
-/// Continues "wave NAME" with a cluster that keeps the wave from ending, its hold, and how to go on.
-pub(super) fn describe_awaited(
-    fleet: &Fleet,
-    replica: &dyn StatusSource,
-    name: &str,
-    bundle: &Bundle,
-    offline: &RoaringBitmap,
-    own_hold: OwnHold,
-) -> Option<Message> {
-    let undecided = || super::verdicts::describe_undecided(fleet, replica, name, bundle, offline);
-    let other_bundle = || super::application::describe_wait(fleet, name, bundle, |_| true);
-    if let Some(cause) =
-        super::verdicts::describe_absent(fleet, replica, name, bundle).or_else(undecided).or_else(other_bundle)
-    {
-        return Some(cause);
-    }
-    let awaited = awaited_clusters(bundle, offline);
-    let (cluster, record) = fleet.by_number(awaited.min().or_else(|| first_unassigned(bundle))?)?;
-    let skip = |before: &str| advice(before, format!("drover rollout skip {name} --cluster {cluster}"), "");
-    let absent = |state: &str, remedy: &str| {
-        let cause = with_more(format!("is waiting for {cluster}, which {state}"), awaited.len() - 1);
-        Message::new(cause).advise(skip(&format!("{remedy} it, or run ")))
-    };
-    let hold = || own_hold(fleet, replica, name, bundle, record.number);
-    Some(match record.key {
-        _ if awaited.is_empty() => {
-            let hold = hold().filter(|hold| !matches!(hold.kind, HoldKind::Offline | HoldKind::Rendering))?;
-            hold.message.after(&format!("is waiting for {cluster}: "))
+    let (mut sync, mut health) = (Sync::Pending, Health::Unknown);
+    let entries = cx.fleet.bundle(name).and_then(|bundle| bundle_stage::entry_of(bundle, cluster));
+    for (status, _) in entries.iter().flat_map(|(_, own)| own.status.iter()).filter(|(_, all)| all.contains(cluster)) {
+        match status {
+            Status::Sync(own) => sync = *own,
+            Status::Health(own) => health = *own,
+            _ => {}
         }
-        None => absent("has not joined", "join"),
-        Some(_) if record.observing => absent("only observes", "remove --observe from"),
-        Some(_) if offline.contains(record.number) => absent("is offline", "reconnect"),
-        Some(_) => {
-            let subject = with_more(format!("is waiting for {cluster}"), awaited.len() - 1);
-            hold()?.message.after(&(subject + ": ")).advise(skip("to go on without it, run "))
-        }
-    })
-}
-
-/// Continues "wave NAME" if all that is left of the wave has disconnected too recently to count as offline.
-pub(super) fn describe_reconnect_wait(fleet: &Fleet, bundle: &Bundle, connectivity: &Connectivity) -> Option<Message> {
-    let rollout = active_rollout(bundle)?;
-    let wave = WaveProgress::of(bundle, rollout);
-    let updating = rollout.unhealthy.keys().copied().collect::<RoaringBitmap>() & wave.due();
-    let left = (updating | wave.unassigned().collect::<RoaringBitmap>()) - &rollout.failed.0 - &connectivity.offline;
-    let first = fleet.names().get(&left.min()?).filter(|_| left.is_subset(&connectivity.disconnected))?;
-    let grace = time::format_duration(hub_core::limits::SILENCE_GRACE_SECS);
-    Some(with_more(format!("is waiting for {first} to reconnect within {grace}"), left.len() - 1).into())
-}
-
-/// Continues "wave NAME" if all that is left of the wave waits for maintenance windows.
-pub(super) fn describe_window_wait(inputs: &PlannerInputs, bundle: &Bundle, rollout: &Rollout) -> Option<String> {
-    let group = rollout.current.as_ref()?;
-    let has_windows = rollout.policy.waves.get(group.wave as usize)?.windows.is_some();
-    if !has_windows || rollout.skips_gates() || rollout.in_flight() > 0 {
-        return None;
     }
-    let pending: RoaringBitmap = WaveProgress::of(bundle, rollout).unassigned().collect();
-    let count = pending.len();
-    let undeclared = inputs.without_window(rollout.policy.waves.get(group.wave as usize), &pending).len();
-    let closed = inputs.window_closed(&rollout.policy, &GroupMembers::from([(group.clone(), pending)]));
-    let cause = match undeclared {
-        0 => String::new(),
-        _ => format!("; add `maintenance` to the {} that Git gives none", count_clusters(undeclared)),
-    };
-    (count > 0 && closed.len() == count)
-        .then(|| format!("is waiting for a maintenance window in {}{cause}", count_clusters(count)))
+    (&Failure::Reported { sync, health, problem: None }).into()
 }
 
-/// A cluster whose turn has come in a wave that updates nobody.
-fn first_unassigned(bundle: &Bundle) -> Option<u32> {
-    Some(WaveProgress::of(bundle, active_rollout(bundle)?)).filter(|wave| wave.is_idle())?.unassigned().next()
-}
-
-/// The clusters that are not assigned what Git asks for.
-pub(super) fn outdated(bundle: &Bundle) -> impl Iterator<Item = u32> {
-    bundle
-        .goals
-        .latest_goal()
-        .changed_keys(bundle.assigned())
-        .chain(&bundle.assignments.removing().0)
-        .chain(&bundle.reports.reverted().0)
+/// Like [`reported_status`], as text.
+pub(super) fn reported_text(cx: &Context<'_>, name: &str, cluster: u32) -> String {
+    match reported_status(cx, name, cluster) {
+        ClusterStatus::Cause(cause) => cause.into(),
+        ClusterStatus::State(state) => state,
+    }
 }

@@ -1,6 +1,6 @@
 //! The states of a rollout, and their names.
 
-use hub_core::state::rollout::State;
+use hub_core::state::Attribution;
 
 /// Ordered worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,8 +11,8 @@ pub enum RolloutState {
     RollingBack,
     RolledBack,
     Aborted,
-    /// Blocked by the deletion guard, an error in Git, a metric gate without data, an image that cannot be pulled, a
-    /// wave whose clusters have all left or are offline, or another bundle that the release may have broken.
+    /// It needs a person for something other than an approval: the deletion guard, an error in Git, a metric gate without
+    /// data, an image that cannot be pulled, a wave whose clusters are all away, or a failure with several suspects.
     Blocked,
     Paused,
     AwaitingApproval,
@@ -42,20 +42,30 @@ impl RolloutState {
     }
 }
 
-/// The state name of a past rollout. One that was still running when it was replaced is "superseded".
-#[must_use]
-pub fn final_state_name(state: &State) -> &'static str {
-    if *state == State::Running { "superseded" } else { state_name(state) }
+/// Where one release or rollback stands in one stage, apart from the health of its clusters.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    #[default]
+    Running,
+    Paused(Attribution),
+    Failed,
+    Aborted(Attribution),
+    /// The last wave has passed, which does not imply success.
+    Done,
+    Superseded,
 }
 
-/// The state name used in JSON output and metric labels.
-#[must_use]
-pub fn state_name(state: &State) -> &'static str {
-    match state {
-        State::Running => "running",
-        State::Failed(_) => "failed",
-        State::Paused(_) => "paused",
-        State::Aborted(_) => "aborted",
-        State::Done => "done",
+impl Phase {
+    /// The value used in JSON output and metric labels.
+    #[must_use]
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Paused(_) => "paused",
+            Self::Failed => "failed",
+            Self::Aborted(_) => "aborted",
+            Self::Done => "done",
+            Self::Superseded => "superseded",
+        }
     }
 }

@@ -1,28 +1,34 @@
-//! The state of each bundle's current rollout and its cause, without computing waves.
+//! The state of each bundle's current rollout, and its cause.
+
+use std::rc::Rc;
 
 use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering, rendering_progress};
-use hub_core::planner::{PlannerInputs, WaveProgress};
-use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Candidate, Fleet};
-use hub_desired::goal::Bits;
+use hub_core::state::Fleet;
+use hub_delivery::facts::{Bundle, Status, unrendered};
+use hub_desired::goal::{Goal, Pair};
 use hub_desired::source::catalog::DefectReason;
-use hub_desired::waves::{title, wave_label};
+use hub_releases::WaveReport;
+use hub_releases::facts::{Branch, Clusters, Progress as Mark, Standing, Union, places};
+use hub_releases::obstacles::Obstacle;
+use hub_releases::rules::holds::Hold;
+use proto_model::Digest;
+use proto_model::verdict::Verdict;
 
-use super::application::{describe_suspicion, is_suspected};
-use super::cluster_view::describe_hold;
+use super::context::Context;
 use super::deployment::Severity;
 use super::failing::{Failing, FailingClusters};
-use super::hold::own_hold;
+use super::hold::describe_hold;
 use super::message::{Message, advice};
-use super::replica::{Defect, StatusSource, defects};
-use super::rollback_progress::{has_recovered, stop_with_clusters};
-use super::rollout_progress::{
-    Availability, Progress, awaited_clusters, broken_earlier, describe_awaited, describe_clusters, describe_gate_hold,
-    describe_reconnect_wait, describe_soak, describe_window_wait,
-};
+use super::replica::StatusSource;
+use super::rollback_progress::unrestored;
+use super::rollout_activity::{self, Activity, held_by};
+use super::rollout_model::Rollout;
+use super::rollout_progress::{Availability, Progress, describe_in, failed_with, has_failed_by_gate};
 use super::rollout_state::RolloutState;
-use super::rollout_stop::{active_rollout, retry_obstacle};
-use super::words::{attributed_to, count_clusters};
+use super::rollout_stop::{Remainder, is_without_effect, stop, stop_of};
+use super::rollout_wait::approval_hint;
+use super::words::{STOPPED, attributed_to, count_clusters};
+use super::{bundle_stage, freeze, hold_words, prepull, review, verdicts};
 
 const AWAITED_CLUSTERS_MAX: usize = 20;
 
@@ -30,7 +36,7 @@ const AWAITED_CLUSTERS_MAX: usize = 20;
 #[derive(Clone, Debug, PartialEq)]
 pub struct RolloutSummary {
     pub bundle: String,
-    /// 0 for a bundle that updates all clusters at once.
+    /// 0 before its first rollout.
     pub number: u64,
     pub commit: String,
     /// The commit that last changed the release's content. A cluster that is added does not change it.
@@ -55,13 +61,33 @@ pub struct RolloutSummary {
     /// During and after a rollback, the clusters that are healthy without the undone release.
     pub restored_clusters: Option<u64>,
     /// The clusters that were counted as not connected, for counting again within a scope.
-    pub(super) disconnected: Bits,
+    pub(super) disconnected: Clusters,
     /// Clusters whose goal is pending.
     pub unrendered_clusters: u64,
     /// 0 if unknown.
     pub start_unix_millis: u64,
     /// 0 if the rollout has not ended, or the time is unknown.
     pub end_unix_millis: u64,
+    /// Older releases that are still in later waves, or have failed there. Newest first.
+    pub earlier: Vec<EarlierRollout>,
+}
+
+/// An older release that the current one has not replaced in all waves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlierRollout {
+    pub number: u64,
+    pub commit: String,
+    /// Names it in an approval.
+    pub goal: Digest,
+    pub state: RolloutState,
+    pub message: Message,
+    pub wave: String,
+    /// The position of that wave in its policy.
+    pub wave_index: u32,
+    /// A newer release has come to the same wave. Lists leave this one out, but it can still be approved by name.
+    pub is_replaced: bool,
+    pub healthy_clusters: u64,
+    pub failed_clusters: u64,
 }
 
 impl RolloutSummary {
@@ -103,145 +129,256 @@ impl RolloutSummary {
     }
 }
 
+impl RolloutSummary {
+    /// For a caller who may see only some of the bundle's clusters. Counts cover those, and no text describes others.
+    #[must_use]
+    pub fn within(self, fleet: &Fleet, covered: &Clusters) -> Option<Self> {
+        let bundle = fleet.bundle(&self.bundle)?;
+        let availability = Availability::new(fleet, self.disconnected.clone());
+        let (progress, shown) = (Progress::of(fleet, bundle, &availability), Rollout::shown(fleet, bundle));
+        let restored = shown.filter(|_| self.restored_clusters.is_some()).map(|undone| progress.restored(undone));
+        let all = &progress.all & covered;
+        let (healthy, failed) = (healthy(&progress, shown) & covered, failed(&progress, shown) & covered);
+        let remaining = &all - &healthy - &progress.ready_when_last_seen;
+        let is_unfinished =
+            shown.is_some_and(|shown| shown.front().is_some() || shown.mark().standing != Standing::Open);
+        let is_own_wave = shown.is_some_and(|shown| {
+            let own = shown.own.waves_of(shown.release.number, places::within(shown.own.places(), covered));
+            own.iter().any(|(wave, _)| wave.title() == self.wave)
+        });
+        use RolloutState::{
+            Aborted, AwaitingApproval, Blocked, Failed, Incomplete, Paused, RolledBack, RollingBack, Running,
+        };
+        let (state, message) = match self.state {
+            Paused => (Paused, self.message),
+            AwaitingApproval if is_own_wave => (AwaitingApproval, self.message),
+            AwaitingApproval => (AwaitingApproval, "a wave outside your scope is waiting for approval".into()),
+            RollingBack | RolledBack | Aborted | Blocked => (self.state, STOPPED.into()),
+            Failed if is_unfinished => (Failed, STOPPED.into()),
+            _ if is_unfinished => (Running, "a wave is running".into()),
+            _ if !failed.is_empty() => (Failed, format!("{} failed", count_clusters(failed.len())).into()),
+            _ if shown.is_none() && bundle.spec.promoted_from.is_some() => {
+                (Running, "waiting for the first promotion".into())
+            }
+            _ if remaining.is_empty() => (RolloutState::Succeeded, Message::default()),
+            _ if remaining.is_subset(&availability.disconnected) => {
+                (Incomplete, format!("{} offline or not joined", count_clusters(remaining.len())).into())
+            }
+            _ => (Running, format!("{} not ready", count_clusters(remaining.len())).into()),
+        };
+        Some(Self {
+            stopped_commit: if state == self.state { self.stopped_commit } else { String::new() },
+            restored_clusters: restored.map(|restored| restored.intersection_len(covered)),
+            state,
+            message,
+            wave: if is_own_wave { self.wave } else { String::new() },
+            awaited_clusters: Vec::new(),
+            is_up_to_date: bundle_stage::outdated(bundle).is_disjoint(covered),
+            // Callers that have the reports add it with `failing_within`.
+            failing: None,
+            notes: Vec::new(),
+            earlier: Vec::new(),
+            disconnected: Clusters::new(),
+            clusters: all.len(),
+            healthy_clusters: healthy.len(),
+            failed_clusters: failed.len(),
+            unrendered_clusters: promised(bundle, &all, |goal| matches!(goal, Goal::Pending { .. })),
+            ..self
+        })
+    }
+}
+
 /// One summary per bundle, sorted by name.
 #[must_use]
 pub fn rollout_summaries(fleet: &Fleet, replica: &dyn StatusSource) -> Vec<RolloutSummary> {
     rollout_summaries_where(fleet, replica, |_, _| true)
 }
 
-/// Like [`rollout_summaries`], for some bundles. The cost is one pass over the clusters, and one for each such bundle.
+/// The summary of one bundle.
+#[must_use]
+pub fn rollout_summary(fleet: &Fleet, replica: &dyn StatusSource, name: &str) -> Option<RolloutSummary> {
+    let name = &fleet.bundle(name)?.spec.name;
+    rollout_summaries_where(fleet, replica, |other, _| other == name).pop()
+}
+
+/// Like [`rollout_summaries`], for some bundles.
 #[must_use]
 pub fn rollout_summaries_where(
     fleet: &Fleet,
     replica: &dyn StatusSource,
     is_wanted: impl Fn(&str, &Bundle) -> bool,
 ) -> Vec<RolloutSummary> {
-    let (inputs, defects) = (replica.planner_inputs(), defects(fleet, replica));
-    let availability = Availability::sampled(fleet, replica, &inputs.connectivity);
-    let wanted = fleet.bundles().iter().filter(|(name, bundle)| is_wanted(name, bundle));
-    wanted
-        .map(|(name, bundle)| {
-            let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
-            Summarizer { fleet, replica, inputs: &inputs, availability: &availability, name, bundle, rollout, progress }
-                .summary(defects.get(name))
-        })
-        .collect()
+    let cx = Context::new(fleet, replica);
+    let availability = Availability::sampled(fleet, replica, &cx.inputs.connectivity);
+    let wanted = fleet.bundles().filter(|(name, bundle)| is_wanted(name, bundle));
+    wanted.map(|(_, bundle)| Summarizer::new(&cx, &availability, bundle).summary()).collect()
 }
 
-struct Summarizer<'a> {
-    fleet: &'a Fleet,
-    replica: &'a dyn StatusSource,
-    inputs: &'a PlannerInputs,
-    availability: &'a Availability,
-    name: &'a str,
-    bundle: &'a Bundle,
-    rollout: Option<&'a Rollout>,
+/// The operator action that a bundle waits for, if any.
+#[must_use]
+pub fn operator_wait(
+    fleet: &Fleet,
+    replica: &dyn StatusSource,
+    _: &str,
+    bundle: &Bundle,
+) -> Option<(RolloutState, Message)> {
+    let cx = Context::new(fleet, replica);
+    let availability = Availability::sampled(fleet, replica, &cx.inputs.connectivity);
+    Summarizer::new(&cx, &availability, bundle).operator_wait()
+}
+
+fn healthy(progress: &Progress, shown: Option<Rollout<'_>>) -> Clusters {
+    shown.map_or_else(|| progress.ready.clone(), |shown| progress.healthy(shown))
+}
+
+/// The clusters that lists and details count as failed.
+fn failed(progress: &Progress, shown: Option<Rollout<'_>>) -> Clusters {
+    match shown {
+        Some(undone) if undone.rollback().is_some() => {
+            let remainder = Remainder::of(undone);
+            let left = places::clusters_of(&(remainder.stranded | remainder.due)) - &progress.settled;
+            (left & failed_with(undone)) | places::clusters_of(&remainder.unhealthy)
+        }
+        Some(shown) if has_failed_by_gate(shown) => failed_with(shown) & &progress.all,
+        _ => progress.failed.clone(),
+    }
+}
+
+/// The number of clusters for which Git's head has such a goal.
+fn promised(bundle: &Bundle, among: &Clusters, accepts: fn(Goal) -> bool) -> u64 {
+    let variants = bundle.wanted.variants(among);
+    variants
+        .filter(|(variant, _)| accepts(Pair { variant: *variant, ..unrendered() }.into()))
+        .map(|(_, own)| own.len())
+        .sum()
+}
+
+struct Summarizer<'c, 'a> {
+    cx: &'c Context<'a>,
+    availability: &'c Availability,
+    name: &'c str,
+    bundle: &'c Bundle,
+    shown: Option<Rollout<'a>>,
     progress: Progress,
+    /// Empty if no cluster can lack the release.
+    reports: Rc<[WaveReport]>,
+    activity: Option<Activity>,
 }
 
-impl Summarizer<'_> {
-    fn summary(&self, defect: Option<&Defect>) -> RolloutSummary {
-        let (rollout, release) = (self.rollout, self.bundle.past.releases().back());
-        let unrendered = self.fleet.delivery().pending_clusters(self.bundle).intersection_len(&self.progress.all);
-        let unchecked = self.fleet.delivery().unchecked_clusters(self.bundle).intersection_len(&self.progress.all);
-        let (state, message) = self.trouble(defect).unwrap_or_else(|| match self.activity() {
+impl<'c, 'a> Summarizer<'c, 'a> {
+    fn new(cx: &'c Context<'a>, availability: &'c Availability, bundle: &'c Bundle) -> Self {
+        let (shown, progress) = (Rollout::shown(cx.fleet, bundle), Progress::of(cx.fleet, bundle, availability));
+        let is_behind = !(&progress.all - &progress.at_goal).is_subset(&availability.disconnected);
+        let open =
+            shown.filter(|shown| shown.mark().standing == Standing::Open && (is_behind || shown.front().is_some()));
+        let reports = open.map(|open| rollout_activity::reports(cx, open)).unwrap_or_default();
+        let activity = open.filter(|open| open.is_under_way()).and_then(|open| Activity::of(cx, open, &reports));
+        Self { cx, availability, name: &bundle.spec.name, bundle, shown, progress, reports, activity }
+    }
+
+    fn summary(&self) -> RolloutSummary {
+        let Self { cx, name, bundle, shown, progress, .. } = self;
+        let unrendered = promised(bundle, &progress.all, |goal| matches!(goal, Goal::Pending { .. }));
+        let unchecked = promised(bundle, &progress.all, |goal| matches!(goal, Goal::Unchecked { .. }));
+        let (state, message) = self.trouble().unwrap_or_else(|| match self.activity() {
             (state, message) if unrendered > 0 => {
-                (state, Message::new(describe_rendering(unrendered, self.progress.all.len())).and(&message))
+                (state, Message::new(describe_rendering(unrendered, progress.all.len())).and(&message))
             }
             (state, message) if unchecked > 0 => {
-                (state, Message::new(describe_late_checks(unchecked, self.progress.all.len())).and(&message))
+                (state, Message::new(describe_late_checks(unchecked, progress.all.len())).and(&message))
             }
             activity => activity,
         });
-        let commit = rollout.map(|rollout| &*rollout.commit).or(self.bundle.past.last_commit());
-        let wave = rollout.and_then(|rollout| match &rollout.state {
-            State::Failed(group) => Some(title(&rollout.policy, group)),
-            _ => rollout.current.as_ref().map(|group| title(&rollout.policy, group)),
-        });
-        let revision = rollout.and_then(|rollout| self.bundle.past.revisions().get(rollout.revision.as_ref()?));
-        let change_commit = revision.map(|revision| &*revision.commit).filter(|commit| !commit.is_empty()).or(commit);
-        let start = match rollout {
-            Some(rollout) => rollout.entered.first().map(|(_, at)| *at),
-            None => release.map(|release| release.at_unix_millis),
-        };
-        let offline = &self.inputs.connectivity.offline;
-        let awaited = awaited_clusters(self.bundle, offline) | super::verdicts::undecided(self.bundle, offline);
-        let awaited = awaited.iter().filter_map(|number| self.fleet.names().get(&number).cloned());
-        let absent = super::verdicts::absent_names(self.fleet, self.bundle, AWAITED_CLUSTERS_MAX);
-        let failing = FailingClusters::of(self.fleet, self.name, self.bundle, &self.inputs.connectivity);
+        let record = shown.and_then(Rollout::shown_record);
+        let rollback = shown.filter(|_| matches!(state, RolloutState::RolledBack | RolloutState::RollingBack));
+        let deployed = shown.map(deployed);
+        let commit = |rollout: Option<Rollout<'_>>| rollout.map(|own| own.commit().to_owned()).unwrap_or_default();
+        let stopped = shown
+            .filter(|shown| shown.has_failed() && !shown.release.is_open(shown.stage) || state == RolloutState::Failed);
+        let wave = shown
+            .filter(|_| rollback.is_none())
+            .and_then(|shown| Some(shown.title(shown.failed_wave().or(shown.front())?)));
+        let awaited =
+            self.activity.iter().flat_map(|activity| &activity.awaited).filter_map(|number| cx.cluster_name(number));
+        let mut notes = verdicts::notes(cx, name);
+        notes.extend(review::head_notes(cx.fleet, name, bundle));
         RolloutSummary {
-            bundle: self.name.to_owned(),
-            number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
-            commit: commit.unwrap_or_default().to_owned(),
-            change_commit: change_commit.unwrap_or_default().to_owned(),
-            stopped_commit: self.stopped_commit(state, change_commit).unwrap_or_default().to_owned(),
-            restored_clusters: matches!(state, RolloutState::RolledBack | RolloutState::RollingBack)
-                .then(|| self.progress.restored(self.bundle).len()),
-            is_up_to_date: super::rollout_progress::outdated(self.bundle).next().is_none(),
+            bundle: (*name).to_owned(),
+            number: record.map_or(0, |record| record.number),
+            commit: commit(deployed.flatten()),
+            change_commit: commit(deployed.flatten().map(Rollout::origin)),
+            stopped_commit: commit(stopped.map(Rollout::origin)),
+            restored_clusters: rollback.map(|undone| progress.restored(undone).len()),
+            is_up_to_date: bundle_stage::outdated(bundle).is_empty(),
             state,
             message,
-            failing: failing.and_then(|failing| failing.among(self.replica, &self.progress.all)),
-            notes: self.notes(),
+            failing: FailingClusters::of(cx, name).and_then(|failing| failing.among(&progress.all)),
+            notes,
             wave: wave.unwrap_or_default(),
-            awaited_clusters: if absent.is_empty() { awaited.take(AWAITED_CLUSTERS_MAX).collect() } else { absent },
-            clusters: self.progress.all.len(),
-            healthy_clusters: self.progress.on_release(self.bundle).len(),
+            awaited_clusters: awaited.take(AWAITED_CLUSTERS_MAX).map(str::to_owned).collect(),
+            clusters: progress.all.len(),
+            healthy_clusters: healthy(progress, *shown).len(),
+            failed_clusters: failed(progress, *shown).len(),
             unrendered_clusters: unrendered,
-            disconnected: Bits(&self.availability.disconnected & &self.progress.all),
-            failed_clusters: self.progress.counted_as_failed(self.bundle, self.availability).len(),
-            start_unix_millis: start.unwrap_or_default(),
-            end_unix_millis: rollout.map_or(0, |rollout| rollout.ended_unix_millis),
+            disconnected: &self.availability.disconnected & &progress.all,
+            start_unix_millis: record.map_or(0, |record| record.started_unix_millis),
+            end_unix_millis: record.map_or(0, |record| record.ended_unix_millis),
+            earlier: shown.map(|shown| self.all_earlier(shown)).unwrap_or_default(),
         }
     }
 
-    fn notes(&self) -> Vec<String> {
-        let Self { fleet, replica, name, bundle, .. } = *self;
-        let mut notes = super::verdicts::notes(fleet, replica, name, bundle);
-        notes.extend(super::review::head_notes(fleet, name, bundle));
-        notes.extend(super::review::merged_bundle_note(fleet, bundle));
-        notes.extend(super::application::rollback_warnings(fleet, name, bundle));
-        notes.extend(super::rollback_extent::catch_up_note(fleet, bundle));
-        notes
+    fn all_earlier(&self, shown: Rollout<'a>) -> Vec<EarlierRollout> {
+        let mut awaited = Vec::from_iter(shown.front().map(|wave| shown.title(wave)));
+        let all = shown.older().filter_map(|older| {
+            let waiting = older.front().filter(|wave| older.progress(*wave) == Mark::Waiting && older.is_under_way());
+            let title = waiting.map(|wave| older.title(wave));
+            let is_replaced = title.as_ref().is_some_and(|title| awaited.contains(title));
+            awaited.extend(title);
+            self.earlier(older, is_replaced)
+        });
+        all.collect()
     }
 
-    /// After a rollback, the current rollout is no longer the one that failed.
-    fn stopped_commit<'s>(&'s self, state: RolloutState, change_commit: Option<&'s str>) -> Option<&'s str> {
-        use RolloutState::{Aborted, Failed, RolledBack, RollingBack};
-        if !matches!(state, Failed | RollingBack | RolledBack | Aborted) {
-            return None;
-        }
-        if !self.rollout.is_some_and(|rollout| rollout.is_rollback || rollout.state.is_refused()) {
-            return if state == Failed { change_commit } else { None };
-        }
-        let past = &self.bundle.past;
-        let undone = past.rollouts().iter().rev().find(|record| !record.is_rollback && !record.state.is_refused())?;
-        let revision = undone.revision.and_then(|id| past.revisions().get(&id));
-        let commit = revision.map(|revision| &revision.commit).filter(|commit| !commit.is_empty());
-        matches!(undone.state, State::Failed(_)).then(|| commit.unwrap_or(&undone.commit).as_str())
+    fn earlier(&self, older: Rollout<'a>, is_replaced: bool) -> Option<EarlierRollout> {
+        let wave = older.failed_wave().or(older.front()).filter(|wave| !older.is_overtaken(*wave))?;
+        let (state, message) = if is_replaced {
+            older.clearance(wave).filter(|hold| *hold == Hold::Approval)?;
+            (
+                RolloutState::AwaitingApproval,
+                approval_hint(self.name, older, wave).after(&format!("{} ", older.label(wave))),
+            )
+        } else if older.is_under_way() {
+            let activity = Activity::of(self.cx, older, &rollout_activity::reports(self.cx, older))?;
+            older.paused_by().map_or((activity.state, activity.message), |_| (RolloutState::Paused, Message::default()))
+        } else {
+            let stop = stop_of(self.cx.fleet, self.name, older).filter(|stop| stop.is_failure)?;
+            (stop.state, stop.message)
+        };
+        Some(EarlierRollout {
+            number: older.record().map_or(0, |record| record.number),
+            commit: older.commit().to_owned(),
+            goal: older.home().goal(Some(older.release.number)),
+            state,
+            message,
+            is_replaced,
+            wave: older.title(wave),
+            wave_index: older.notes.waves.get(wave).map_or(0, |group| group.wave),
+            healthy_clusters: self.progress.healthy(older).len(),
+            failed_clusters: (failed_with(older) - &self.progress.settled).len(),
+        })
     }
 
     /// The states that need a fix or an operator.
-    fn trouble(&self, defect: Option<&Defect>) -> Option<(RolloutState, Message)> {
-        let Self { fleet, replica, name, bundle, rollout, .. } = *self;
-        if let Some(stop) = stop_with_clusters(fleet, replica, name, bundle) {
-            let is_suspect =
-                |next: &&Candidate| bundle.goals.stage().as_ref().is_some_and(|stage| stage.precedes_stop(next));
-            let next = fleet.delivery().next_candidate(bundle).filter(is_suspect).filter(|_| !bundle.is_held_back());
-            let next = next.filter(|next| next.content.as_ref().is_some_and(|content| content.goal != *bundle.goal()));
-            let next = next.map(|next| {
-                Message::from(fleet.delivery().eligibility_parts(name, bundle, next))
-                    .after(&format!("commit {:.8} is ", next.commit()))
-            });
-            let next = next.or_else(|| missing_advice(fleet, name, bundle));
-            let next = next.filter(|_| !rollout.is_some_and(|rollout| has_recovered(bundle, rollout)));
-            return Some((stop.state, stop.message.advise(next.unwrap_or_default())));
+    fn trouble(&self) -> Option<(RolloutState, Message)> {
+        if let Some(stopped) = self.stopped() {
+            return Some(stopped);
         }
-        if rollout.is_none_or(|rollout| rollout.state == State::Done)
-            && let Some(failure) = describe_clusters(fleet, replica, (name, bundle), &self.progress.failed)
+        if self.shown.is_none_or(|shown| shown.front().is_none())
+            && let Some(failure) = describe_in(self.cx, self.name, &self.progress.failed)
         {
             return Some((RolloutState::Failed, failure));
         }
-        if let Some(defect) = defect {
+        if let Some(defect) = self.cx.defect(self.name) {
             return Some(match defect.reason {
                 Some(DefectReason::Rendering) => {
                     let progress = rendering_progress(&defect.message);
@@ -250,197 +387,152 @@ impl Summarizer<'_> {
                 _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message).into()),
             });
         }
-        operator_wait(fleet, replica, name, bundle).or_else(|| {
-            let broken = broken_earlier(bundle, self.availability);
-            Some((RolloutState::Failed, describe_clusters(fleet, replica, (name, bundle), &broken)?))
-        })
+        self.operator_wait()
+    }
+
+    /// Also names the clusters that a rollback has not restored.
+    fn stopped(&self) -> Option<(RolloutState, Message)> {
+        let (name, shown) = (self.name, self.shown?);
+        let mut stop = stop(self.cx.fleet, name, self.bundle)?;
+        if stop.rollback_cause.is_some() {
+            stop.message = stop.message.detail(&unrestored(self.cx, shown, None).sentence().unwrap_or_default());
+        }
+        let failed = failed_with(shown);
+        let has_recovered = !failed.is_empty() && failed.is_subset(&self.progress.ready) && !has_failed_by_gate(shown);
+        if shown.mark().standing == Standing::Failed && has_recovered {
+            let retry = format!("drover rollout retry {name}");
+            stop = stop.advise(advice("the failed clusters are healthy again, so ", retry, " can go on"));
+        }
+        Some((stop.state, stop.message))
+    }
+
+    fn operator_wait(&self) -> Option<(RolloutState, Message)> {
+        let Self { cx, name, .. } = *self;
+        let blocked = |message: Message| Some((RolloutState::Blocked, message));
+        let shown = self.shown?;
+        if cx.inputs.is_hub_outdated {
+            return blocked(hold_words::old_directory_message());
+        }
+        if let Some(by) = shown.paused_by() {
+            let mut message = Message::new(format!("paused {}", attributed_to(&by.actor, &by.reason)));
+            // No cluster has a hold that names the way out.
+            if self.progress.all.is_subset(&self.progress.at_goal) {
+                message = message.advise_command("continue it with ", format!("drover rollout resume {name}"));
+            }
+            return Some((RolloutState::Paused, message));
+        }
+        if let Some(message) = self.refusal().or_else(|| self.unconfirmed(shown)) {
+            return blocked(message);
+        }
+        if shown.front().is_some() && shown.release.marks.branch != Branch::Included {
+            return blocked(
+                "Git has reverted its change; it ends once the revert has passed the earlier stages".into(),
+            );
+        }
+        let activity = self.activity.as_ref()?;
+        if activity.state != RolloutState::AwaitingApproval
+            && let Some(failures) = prepull::describe_failures(cx, name)
+        {
+            return blocked(failures.into());
+        }
+        let is_frozen = activity.state == RolloutState::Blocked && freeze::freeze_wait(cx, name).is_some();
+        let needs_operator =
+            matches!(activity.state, RolloutState::Blocked | RolloutState::AwaitingApproval) && !is_frozen;
+        needs_operator.then(|| (activity.state, self.with_review_notes(activity.message.clone())))
+    }
+
+    /// The deletion guard, or `may.rollouts`.
+    fn refusal(&self) -> Option<Message> {
+        let Self { cx, name, .. } = *self;
+        let refused = self.reports.iter().map(|report| held_by(report, Hold::Obstacle(Obstacle::Refused))).union();
+        let first = places::cluster_of(refused.min()?);
+        match cx.held_deletions(name).iter().filter(|held| held.content.is_some()).count() as u64 {
+            0 => describe_hold(cx, name, first),
+            count => {
+                let next =
+                    advice("review the deletions, then run ", format!("drover rollout approve {name} --deletions"), "");
+                Some(Message::new(format!("the deletion guard holds {}", count_clusters(count))).advise(next))
+            }
+        }
+    }
+
+    /// A cluster that waits for `drover rollout resume` after a restore.
+    fn unconfirmed(&self, shown: Rollout<'_>) -> Option<Message> {
+        let held = shown.app.deployments.unconfirmed.all() & shown.own.places();
+        let first =
+            (places::clusters_of(&held) & &self.cx.now.connected).min().filter(|_| !self.cx.now.awaits_resume)?;
+        describe_hold(self.cx, self.name, first)
+    }
+
+    fn with_review_notes(&self, message: Message) -> Message {
+        review::review_notes(self.cx.fleet, self.name, self.bundle).iter().fold(message, Message::and)
     }
 
     /// The state of a rollout that needs no operator.
     fn activity(&self) -> (RolloutState, Message) {
-        let Self { fleet, replica, name, bundle, rollout, .. } = *self;
-        let waves = || {
-            Some(
-                wave_activity(fleet, replica, self.inputs, name, bundle)?
-                    .advise(supersede_advice(fleet, name, bundle).unwrap_or_default()),
-            )
-        };
-        let frozen =
-            super::freeze::freeze_wait(fleet, name, bundle).map(|message| {
-                match super::review::approval_warning(fleet, name, bundle) {
-                    Some(warning) => Message::new(message).advise(warning),
-                    None => message.into(),
+        let Self { cx, name, bundle, .. } = *self;
+        if let Some(frozen) = freeze::freeze_wait(cx, name) {
+            return (RolloutState::Running, frozen.into());
+        }
+        match &self.activity {
+            Some(_) if cx.inputs.connectivity.is_impaired => (
+                RolloutState::Running,
+                "on hold: many clusters disconnected together, and the hub may be the cause".into(),
+            ),
+            Some(activity) if activity.state != RolloutState::Incomplete => {
+                (activity.state, self.with_review_notes(activity.message.clone()))
+            }
+            _ => match bundle
+                .spec
+                .promoted_from
+                .and_then(|id| cx.delivery().bundles.get(&id))
+                .filter(|_| self.shown.is_none())
+            {
+                Some(from) => {
+                    (RolloutState::Running, format!("waiting for the first promotion from {}", from.spec.name).into())
                 }
-            });
-        if let Some(message) = frozen.or_else(waves) {
-            return (RolloutState::Running, message);
+                None => self.after_waves(),
+            },
         }
-        if let Some(from) = bundle.goals.promoted_from().filter(|_| {
-            self.progress.all.is_empty() && !bundle.goals.latest_goal().is_empty()
-                || bundle.has_only_inherited_content()
-        }) {
-            return (RolloutState::Running, format!("waiting for the first promotion from {from}").into());
-        }
-        let remaining = &self.progress.all - &self.progress.ready - &self.progress.ready_when_last_seen;
+    }
+
+    /// Some clusters can still lack the release, or be starting it.
+    fn after_waves(&self) -> (RolloutState, Message) {
+        let Self { cx, name, bundle, ref progress, .. } = *self;
+        let remaining = &progress.all - &progress.ready - &progress.ready_when_last_seen;
         let offline = &remaining & &self.availability.disconnected;
-        let skipped = rollout.map(|rollout| &(&remaining - &offline) & &rollout.skipped.0).unwrap_or_default();
-        let without_evidence = (bundle.without_evidence() & &remaining) - &offline - &skipped;
+        let skipped = places::clusters_of(&self.reports.iter().map(|report| &report.skipped).union());
+        let skipped = (&remaining - &offline) & skipped;
+        let without_evidence =
+            (bundle.with_status(Status::Verdict(Verdict::NoEvidence)) & &remaining) - &offline - &skipped;
         let updating = &remaining - &offline - &skipped - &without_evidence;
-        // The health of a cluster that has settled on an earlier release does not say why it is behind.
-        let excused = super::rollout_progress::excused_after_rollout(bundle);
-        let behind = updating.min().filter(|number| {
-            self.progress.settled.contains(*number) || !bundle.has_goal(*number) || excused.contains(*number)
-        });
-        let hold = behind.and_then(|number| describe_hold(fleet, replica, name, number));
-        if let Some(message) = hold.or_else(|| describe_clusters(fleet, replica, (name, bundle), &updating)) {
-            let is_suspended = |number: u32| {
-                let at_hub = |cluster: &String| fleet.suspension(cluster, name).is_some();
-                bundle.reports.suspended().contains(number) || fleet.names().get(&number).is_some_and(at_hub)
-            };
-            let state = if (updating - excused).iter().all(is_suspended) {
-                RolloutState::Incomplete
-            } else {
-                RolloutState::Running
-            };
-            return (state, message);
+        // The health of a cluster that has an earlier release does not say why it is behind.
+        let behind = updating.min().filter(|number| !progress.at_goal.contains(*number));
+        let hold = behind.and_then(|number| describe_hold(cx, name, number));
+        if let Some(message) = hold.or_else(|| describe_in(cx, name, &updating)) {
+            let suspended = cx.now.suspended(name) | bundle.with_status(Status::Suspended);
+            return (
+                if updating.is_subset(&suspended) { RolloutState::Incomplete } else { RolloutState::Running },
+                message,
+            );
         }
-        let causes = [(offline.len(), "offline or not joined"), (skipped.len(), "skipped")];
-        let causes = causes.iter().filter(|(count, _)| *count > 0);
-        let causes: Vec<String> = causes
-            .map(|(count, cause)| format!("{} {cause}", count_clusters(*count)))
-            .chain(super::verdicts::describe_without_evidence(fleet, replica, name, &without_evidence))
-            .collect();
+        let counts = [(offline.len(), "offline or not joined"), (skipped.len(), "skipped")];
+        let counts = counts.iter().filter(|(count, _)| *count > 0);
+        let mut causes = Vec::from_iter(counts.map(|(count, cause)| format!("{} {cause}", count_clusters(*count))));
+        causes.extend(verdicts::describe_without_evidence(cx, name, &without_evidence));
         match causes.is_empty() {
-            true if self.progress.all.is_empty() => (RolloutState::Incomplete, "the bundle targets no cluster".into()),
+            true if progress.all.is_empty() => (RolloutState::Incomplete, "the bundle targets no cluster".into()),
             true => (RolloutState::Succeeded, Message::default()),
             false => (RolloutState::Incomplete, causes.join(", ").into()),
         }
     }
 }
 
-/// A stage that cannot start its wave may be waiting for a bundle that needs the stage's next commit.
-fn supersede_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
-    let next = fleet.delivery().next_candidate(bundle)?;
-    let rollout = bundle.rollout.as_ref().filter(|rollout| rollout.state == State::Running && !rollout.is_rollback)?;
-    let is_waiting = rollout.in_flight() == 0 && !WaveProgress::of(bundle, rollout).is_assigned();
-    is_waiting.then(|| {
-        advice(
-            "",
-            format!("drover rollout supersede {name}"),
-            format!(" starts the newer commit {:.8} instead", next.commit()),
-        )
-    })
-}
-
-/// The way out of a stopped stage where no cluster's hold names it: all clusters have the release, or the earlier stage
-/// has taken its rollback back.
-fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Message> {
-    let rollout = bundle.rollout.as_ref().filter(|rollout| !rollout.state.is_refused())?;
-    let retry = || advice("push a fix or run ", format!("drover rollout retry {name}"), "");
-    match rollout.state {
-        _ if retry_obstacle(fleet, bundle).is_some() => {
-            let earlier = fleet.bundles().get(fleet.delivery().withdrawn_by(bundle)?)?;
-            active_rollout(earlier).is_none().then(|| "push a fix".into())
-        }
-        _ if bundle.is_withdrawn() => Some(retry()),
-        _ if !bundle.is_at_goal() => None,
-        State::Paused(_) => Some(advice("continue it with ", format!("drover rollout resume {name}"), "")),
-        State::Aborted(_) | State::Failed(_) if bundle.goals.stage().is_some() && !rollout.is_rollback => Some(retry()),
-        _ => None,
+/// The release that the stage deploys: the rollout's own, or the one to which its rollback returns. `None` for what the
+/// clusters have brought along.
+pub(super) fn deployed(shown: Rollout<'_>) -> Option<Rollout<'_>> {
+    match shown.rollback().filter(|_| !is_without_effect(shown, &Remainder::of(shown))) {
+        Some(rollback) => Rollout::in_stage(shown.own, rollback.release?),
+        None => Some(shown),
     }
-}
-
-/// The operator action that a bundle waits for, if any.
-pub(super) fn operator_wait(
-    fleet: &Fleet,
-    replica: &dyn StatusSource,
-    name: &str,
-    bundle: &Bundle,
-) -> Option<(RolloutState, Message)> {
-    let rollout = active_rollout(bundle);
-    if rollout.is_some() && replica.planner_inputs().is_hub_outdated {
-        return Some((RolloutState::Blocked, super::hold::old_directory_message()));
-    }
-    if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
-        let next = missing_advice(fleet, name, bundle).unwrap_or_default();
-        return Some((RolloutState::Paused, Message::new(format!("paused {}", attributed_to(by))).advise(next)));
-    }
-    if !bundle.deletions.held().is_empty() {
-        let clusters = count_clusters(bundle.deletions.held().len() as u64);
-        let next = advice("review the deletions, then run ", format!("drover rollout approve {name} --deletions"), "");
-        return Some((
-            RolloutState::Blocked,
-            Message::new(format!("the deletion guard holds {clusters}")).advise(next),
-        ));
-    }
-    if bundle.may_be_rolled_back() && fleet.recovery().is_none() {
-        return Some((RolloutState::Blocked, super::hold::gone_back_message(name)));
-    }
-    if fleet.forbids_policy_of(name, bundle) && !bundle.is_at_goal() {
-        return Some((RolloutState::Blocked, super::hold::forbidden_policy()));
-    }
-    if let Some(message) = super::lapse::awaited(fleet, name, bundle) {
-        return Some((RolloutState::Blocked, message));
-    }
-    let suspicion = || describe_suspicion(fleet, name, bundle).filter(|_| is_suspected(fleet, bundle));
-    if let Some(cause) = super::verdicts::describe_absent(fleet, replica, name, bundle).or_else(suspicion) {
-        let wave = rollout.and_then(|rollout| Some(wave_label(&rollout.policy, rollout.current.as_ref()?)))?;
-        return Some((RolloutState::Blocked, with_review_notes(fleet, name, bundle, cause.after(&format!("{wave} ")))));
-    }
-    if let Some(hold) = rollout.and_then(describe_gate_hold) {
-        let next =
-            advice("fix the query in Git, or skip the gates with ", format!("drover rollout expedite {name}"), "");
-        return Some((RolloutState::Blocked, Message::new(hold).advise(next.after("if that lasts, "))));
-    }
-    let unattended = rollout.filter(|rollout| !rollout.is_awaiting_approval());
-    if let Some(failures) = unattended.and_then(|rollout| super::prepull::describe_failures(name, rollout)) {
-        return Some((RolloutState::Blocked, failures));
-    }
-    let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
-    if let Some(from) = bundle.goals.promoted_from().filter(|_| bundle.goals.stale() && fleet.recovery().is_none()) {
-        return Some((RolloutState::Blocked, super::hold::unpromoted_since_recovery(name, from)));
-    }
-    if !rollout.turns.reverted.is_empty() && !rollout.ignores_revert() {
-        let message =
-            Message::new("Git has reverted its change; it ends once the revert has passed the earlier stages");
-        return Some((RolloutState::Blocked, message));
-    }
-    let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
-    let waiting = super::rollout_holds::awaited_approval(rollout, rollout.current.as_ref().map(|group| group.wave));
-    let mut message = Message::new(format!("{wave} {waiting}"));
-    // A reverted commit is not recommended. Its warning has the way out.
-    if super::review::approval_warning(fleet, name, bundle).is_none() {
-        message = message.ended_by(super::rollout_holds::approval_command(name, bundle, rollout));
-    }
-    Some((RolloutState::AwaitingApproval, with_review_notes(fleet, name, bundle, message)))
-}
-
-fn with_review_notes(fleet: &Fleet, name: &str, bundle: &Bundle, message: Message) -> Message {
-    super::review::review_notes(fleet, name, bundle).iter().fold(message, Message::and)
-}
-
-/// What a running rollout is doing; `None` if the bundle has none.
-fn wave_activity(
-    fleet: &Fleet,
-    replica: &dyn StatusSource,
-    inputs: &PlannerInputs,
-    name: &str,
-    bundle: &Bundle,
-) -> Option<Message> {
-    let rollout = active_rollout(bundle).filter(|rollout| rollout.state == State::Running)?;
-    if inputs.connectivity.halts(rollout) {
-        return Some("on hold: many clusters disconnected together, and the hub may be the cause".into());
-    }
-    let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
-    let soak = describe_soak(bundle, rollout, inputs.now_millis.max(fleet.clock_millis()));
-    let soak = soak.filter(|_| WaveProgress::of(bundle, rollout).is_assigned()).map(Message::new);
-    let activity = describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline, own_hold)
-        .or_else(|| describe_window_wait(inputs, bundle, rollout).map(Message::new))
-        .or_else(|| describe_reconnect_wait(fleet, bundle, &inputs.connectivity))
-        .unwrap_or_else(|| "is running".into());
-    let mut message = soak.unwrap_or_else(|| activity.after(&(wave_label(&rollout.policy, group) + " ")));
-    if let Some(queued) = bundle.goals.queued().as_ref().filter(|_| !rollout.is_rollback) {
-        message = message.detail(&format!("commit {:.8} is queued", queued.commit));
-    }
-    Some(with_review_notes(fleet, name, bundle, message))
 }

@@ -1,13 +1,14 @@
 //! Views of promotion: the stages of each pipeline, and what a commit waits for.
 
-use hub_core::state::rollout::Attribution;
-use hub_core::state::{Bundle, Candidate, Eligibility, Fleet, Outcome};
-use roaring::RoaringBitmap;
+use hub_core::state::{Attribution, Fleet};
+use hub_delivery::facts::Act;
+use hub_releases::facts::{Branch, Progress, Standing};
+use hub_releases::rules::holds::Hold;
 
-use super::message::{Message, advice};
-use super::replica::StatusSource;
-use super::review::is_tested_upstream;
-use super::rollout_summary::operator_wait;
+use super::bundle_stage::BundleStage;
+use super::rollout_model::Rollout;
+use super::rollout_state::Phase;
+use super::rollout_wait::approval_command;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StageView {
@@ -17,13 +18,13 @@ pub struct StageView {
     pub pipeline: String,
     /// The number of stages before this one.
     pub depth: u32,
-    /// The commit of the goal in force; `None` before the first promotion.
+    /// The newest commit that has arrived, unless a stop keeps it out; `None` before the first promotion.
     pub commit: Option<String>,
     pub is_proven: bool,
     pub hotfix: Option<Attribution>,
-    /// The newest eligible commit.
+    /// The newest commit that has arrived, and that a stop keeps out.
     pub next: Option<String>,
-    /// The commits that await promotion, newest first.
+    /// The commits that await promotion, and older ones that can still be approved. Newest first.
     pub candidates: Vec<CandidateView>,
 }
 
@@ -37,10 +38,37 @@ pub struct CandidateView {
     pub changed_clusters: u64,
 }
 
+/// Whether a commit can be promoted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Eligibility {
+    Eligible,
+    /// An earlier stage may still pass it.
+    Waiting,
+    /// It has failed or was aborted in an earlier stage.
+    Failed,
+    RolledBack,
+    /// An earlier stage went on to a newer commit without passing this one.
+    Skipped,
+}
+
+impl Eligibility {
+    /// The value used in JSON output.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Eligible => "eligible",
+            Self::Waiting => "waiting",
+            Self::Failed => "failed",
+            Self::RolledBack => "rolled_back",
+            Self::Skipped => "skipped",
+        }
+    }
+}
+
 /// Sorted by pipeline, depth and name.
 #[must_use]
 pub fn stages(fleet: &Fleet) -> Vec<StageView> {
-    let mut views: Vec<StageView> = fleet.bundles().keys().filter_map(|name| stage(fleet, name)).collect();
+    let mut views: Vec<StageView> = fleet.bundles().filter_map(|(name, _)| stage(fleet, name)).collect();
     views.sort_by_cached_key(|view| (view.pipeline.clone(), view.depth));
     views
 }
@@ -48,107 +76,93 @@ pub fn stages(fleet: &Fleet) -> Vec<StageView> {
 /// `None` if the bundle is in no pipeline.
 #[must_use]
 pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
-    let bundle = fleet.bundles().get(name)?;
-    let (stage, current) = (bundle.goals.stage().as_ref()?, bundle.current_candidate());
-    let view = |candidate: &Candidate| {
-        let (state, earlier) = fleet.delivery().eligibility(bundle, candidate);
-        let changed_clusters = changed_clusters(bundle, candidate).map_or(0, |clusters| clusters.len());
-        let mut message = fleet.delivery().describe_eligibility(name, bundle, candidate);
-        if state == Eligibility::Eligible && changed_clusters > 0 && !is_tested_upstream(fleet, name, bundle, candidate)
-        {
-            message += "; untested: it changes no earlier stage";
-        }
-        let is_pinned = fleet.bundles().get(earlier).is_some_and(|earlier| earlier.goals.pinned().is_some());
-        if state == Eligibility::Waiting && is_pinned {
-            message += &format!("; that stage is pinned until `drover rollback {earlier} --unpin`");
-        }
-        let goal = candidate.content.as_ref().map(|content| &content.goal);
-        if state == Eligibility::Eligible && goal.is_some_and(|goal| fleet.delivery().is_rejected(bundle, goal)) {
-            message += "; blocked: it has a release that failed or was rolled back in this stage";
-        }
-        CandidateView {
-            commit: candidate.commit().to_owned(),
-            at_unix_millis: candidate.at_unix_millis,
-            state,
-            message,
-            changed_clusters,
-        }
-    };
-    let commit = current.map(Candidate::commit).or_else(|| Some(bundle.current_revision()?.commit.as_str()));
+    let own = BundleStage::of(fleet.delivery(), name)?;
+    let upstream = |stage: &BundleStage<'_>| BundleStage::by_id(own.delivery, stage.bundle.spec.promoted_from?);
+    let earlier = Vec::from_iter(std::iter::successors(upstream(&own), upstream).take(own.record.members.len()));
+    let mut members = own.delivery.members(own.app.id).map(|(_, bundle)| &bundle.spec);
+    if earlier.is_empty() && !members.any(|spec| spec.is_declared && spec.promoted_from == Some(own.id)) {
+        return None;
+    }
+    let shown = Rollout::shown(fleet, own.bundle);
+    let running = shown.and_then(super::rollout_summary::deployed);
+    let newer =
+        own.app.live().iter().rev().take_while(|release| Some(release.number) > shown.map(|own| own.release.number));
+    let newer = newer.filter_map(|release| Rollout::in_stage(own, release.number)).filter(|_| !earlier.is_empty());
+    let mut candidates = Vec::from_iter(newer.map(|rollout| candidate(rollout, running)));
+    let next = candidates.iter().find(|one| one.state == Eligibility::Eligible).map(|one| one.commit.clone());
+    let older = shown.into_iter().flat_map(Rollout::older).filter(|older| !earlier.is_empty() && awaits_start(*older));
+    let finished = own.app.last_finished(own.stage).and_then(|number| Rollout::in_stage(own, number));
+    candidates.extend(older.map(|rollout| candidate(rollout, finished)));
     Some(StageView {
-        bundle: name.to_owned(),
-        promoted_from: stage.from.clone(),
-        pipeline: fleet.delivery().earlier_stages(bundle).last().unwrap_or(name).to_owned(),
-        depth: fleet.delivery().earlier_stages(bundle).map(|_| 1_u32).sum(),
-        commit: commit.filter(|commit| !commit.is_empty()).map(str::to_owned),
-        is_proven: current
-            .is_some_and(|current| current.outcome == Outcome::Proven && !bundle.goals.has_lapsed(current)),
-        hotfix: current.and_then(|current| current.hotfix.clone()),
-        next: fleet.delivery().next_candidate(bundle).map(|next| next.commit().to_owned()),
-        candidates: stage.waiting().rev().map(view).collect(),
+        bundle: own.name.to_owned(),
+        promoted_from: earlier.first().map(|stage| stage.name.to_owned()),
+        pipeline: earlier.last().unwrap_or(&own).name.to_owned(),
+        depth: earlier.iter().map(|_| 1_u32).sum(),
+        commit: running.map(|running| running.commit().to_owned()).filter(|commit| !commit.is_empty()),
+        is_proven: running.is_some_and(|running| running.phase() == Phase::Done),
+        hotfix: running.filter(|running| running.mark().is_hotfix).and_then(|running| running.decision(Act::Hotfix)),
+        next,
+        candidates,
     })
 }
 
-fn changed_clusters(bundle: &Bundle, candidate: &Candidate) -> Option<RoaringBitmap> {
-    let changed = candidate.content.as_ref()?.goal.changed_keys(bundle.goals.wanted().0);
-    Some(changed.filter(|cluster| bundle.goals.latest_goal().contains_key(cluster)).collect())
+/// Whether an approval by name would start it, although a newer commit has arrived.
+fn awaits_start(rollout: Rollout<'_>) -> bool {
+    rollout.is_under_way()
+        && rollout.waves().next().is_some_and(|first| rollout.clearance(first) == Some(Hold::Approval))
 }
 
-/// A commit that a later stage has not promoted.
-pub(super) struct Unpromoted {
-    /// The clusters that it changes, or may change.
-    pub(super) clusters: RoaringBitmap,
-    pub(super) message: Message,
-    /// Whether it will not be promoted without a fix or an operator.
-    pub(super) has_failed: bool,
-}
-
-/// `includes` tells whether another commit is this one or a later one.
-pub(super) fn unpromoted(
-    fleet: &Fleet,
-    replica: &dyn StatusSource,
-    (name, bundle): (&str, &Bundle),
-    commit: &str,
-    includes: impl Fn(&str) -> bool,
-) -> Option<Unpromoted> {
-    let (from, stage) = (bundle.goals.promoted_from()?, bundle.goals.stage().as_ref()?);
-    let own = stage.candidates.iter().rfind(|candidate| candidate.has_commit(commit));
-    let is_promoted = match (own, stage.get(stage.promoted)) {
-        // A later fix does not make a withdrawn commit succeed.
-        (Some(own), _)
-            if own.revisions.is_empty() && fleet.delivery().eligibility(bundle, own).0 == Eligibility::RolledBack =>
-        {
-            false
-        }
-        (Some(own), _) => own.number <= stage.promoted,
-        (None, Some(promoted)) => promoted.commits.iter().any(|other| includes(other)),
-        (None, None) => bundle.past.last_commit().is_some_and(&includes),
-    };
-    if is_promoted {
-        return None;
+fn candidate(rollout: Rollout<'_>, running: Option<Rollout<'_>>) -> CandidateView {
+    let (state, message) = eligibility(rollout);
+    let (app, content) = (rollout.app, rollout.release.content);
+    let before = running.map(|running| running.release.content).unwrap_or_default();
+    let first = rollout.upstream().last().and_then(Rollout::record);
+    CandidateView {
+        commit: rollout.commit().to_owned(),
+        at_unix_millis: first.map_or(0, |record| record.started_unix_millis),
+        state,
+        message,
+        changed_clusters: app.differing(before, content, rollout.own.places()).len(),
     }
-    let clusters = own.and_then(|own| changed_clusters(bundle, own));
-    let clusters = clusters.unwrap_or_else(|| bundle.goals.latest_goal().keys().copied().collect());
-    let eligibility = |own| Message::from(fleet.delivery().eligibility_parts(name, bundle, own));
-    let (cause, has_failed) = match own.map(|own| (own, fleet.delivery().eligibility(bundle, own).0)) {
-        _ if bundle.goals.pinned().is_some() => {
-            (advice("pinned until ", format!("drover rollback {name} --unpin"), ""), true)
+}
+
+/// The message names no cluster.
+fn eligibility(rollout: Rollout<'_>) -> (Eligibility, String) {
+    if let Some(earlier) = rollout.withdrawn_upstream() {
+        return match earlier.mark().standing {
+            Standing::RolledBack => (Eligibility::RolledBack, format!("rolled back in {}", earlier.own.name)),
+            _ => (Eligibility::Failed, format!("failed or was aborted in {}", earlier.own.name)),
+        };
+    }
+    match rollout.release.marks.branch {
+        Branch::Included => {}
+        Branch::Reverted => return (Eligibility::Skipped, "reverted by a newer commit".into()),
+        Branch::Removed => return (Eligibility::Skipped, "removed by a force-push".into()),
+    }
+    let Some(earlier) = rollout.upstream().filter(|earlier| earlier.front().is_some()).last() else {
+        let from = rollout.upstream().next().map_or("a hotfix", |earlier| earlier.own.name);
+        if awaits_start(rollout) {
+            return (Eligibility::Eligible, format!("proven by {from}"));
         }
-        Some((own, Eligibility::Eligible)) if stage.precedes_stop(own) => (eligibility(own), true),
-        Some((_, Eligibility::Eligible)) => {
-            let detail =
-                operator_wait(fleet, replica, name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
-            (Message::new(format!("eligible, and waiting for the rollout of an earlier commit{detail}")), false)
-        }
-        Some((own, Eligibility::Failed | Eligibility::RolledBack)) => {
-            let (_, stopped_in) = fleet.delivery().eligibility(bundle, own);
-            (
-                eligibility(own).advise(advice("", format!("drover history {stopped_in} -o wide"), " has the cause")),
-                true,
-            )
-        }
-        Some((own, _)) => (eligibility(own), false),
-        None => (Message::new(format!("waiting for a newer commit from {from}")), false),
+        let approve = approval_command(rollout.own.name, rollout);
+        return (
+            Eligibility::Eligible,
+            format!("proven by {from}, but this stage was stopped; start it with `{approve}`"),
+        );
     };
-    Some(Unpromoted { clusters, message: cause.after("not promoted: "), has_failed })
+    let name = earlier.own.name;
+    let is_stopped = earlier.front().is_some_and(|wave| {
+        earlier.progress(wave) == Progress::Waiting && earlier.clearance(wave) == Some(Hold::Stopped)
+    });
+    let cause = match earlier.phase() {
+        Phase::Superseded => {
+            return (Eligibility::Skipped, format!("replaced by a newer commit before {name} proved it"));
+        }
+        Phase::Paused(_) => ", which is paused".into(),
+        _ if is_stopped => format!(", which was stopped; start it there with `{}`", approval_command(name, earlier)),
+        _ if earlier.own.bundle.wanted.is_empty() => ", which targets no cluster".into(),
+        _ if earlier.own.managed().is_empty() => ", which has no cluster that has joined".into(),
+        _ => " to prove it".into(),
+    };
+    (Eligibility::Waiting, format!("waiting for {name}{cause}"))
 }

@@ -58,7 +58,7 @@ fn rollout_stops_over_failure_budget_and_variable_fix_replaces_it() -> Result<()
     ensure!(failed["commit"] == second.as_str() && failed["waves"][0]["failed"] == 2, "{failed:#}");
     let rollouts = history(&hub)?;
     let current = &rollouts["rollouts"][0];
-    ensure!(current["updated"] == 2 && current["ended"].is_null(), "{rollouts:#}");
+    ensure!(current["updated"] == 2 && current["state"] == "failed", "{rollouts:#}");
     let names_deployment = |item: &Json| {
         item["message"].as_str().is_some_and(|names_deployment| names_deployment.contains("Deployment.apps web/server"))
     };

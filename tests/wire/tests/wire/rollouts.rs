@@ -103,7 +103,9 @@ fn start_soaking() -> Result<Replicas> {
     for cluster in WAVES[0] {
         hub.fleet.join(cluster, Backend::Memory)?;
     }
-    // The wave also soaks with one cluster, and stops doing so when the other joins.
+    // The first release has passed its waves while they were empty.
+    hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
+    hub.fleet.repo.commit("two")?;
     let is_soaking =
         |rollout: &Json| rollout["healthy"] == 2 && rollout["waves"][0]["soak_remaining_secs"].as_u64() > Some(0);
     wait_for_value("both clusters of the first wave to soak", || Ok(describe(&hub).unwrap_or_default()), is_soaking)?;

@@ -30,7 +30,7 @@ fn edit(fleet: &Fleet, path: &str, old: &str, new: &str) -> Result<()> {
 fn fleet() -> Result<Fleet> {
     let fleet = Fleet::new()?;
     fleet.repo.copy(&example())?;
-    edit(&fleet, "fleet/rollouts.drover.yaml", ", soak: 10s", "")?;
+    edit(&fleet, "fleet/rollouts.drover.yaml", "soak: 10s", "soak: 0s")?;
     Ok(fleet)
 }
 
@@ -70,7 +70,7 @@ fn check_banners(fleet: &Fleet, [dev, staging, prod]: [&str; 3]) -> Result<()> {
     Ok(())
 }
 
-/// Ships v1, and returns v2, which awaits approval for production, and v3, which is eligible for it.
+/// Ships v1, and returns v2, which is eligible for production, and v3, which awaits its approval.
 fn release_three_versions(fleet: &mut Fleet) -> Result<[String; 2]> {
     let head = fleet.repo.git(&["rev-parse", "HEAD"])?;
     fleet.join_all(&CLUSTERS)?;
@@ -79,8 +79,8 @@ fn release_three_versions(fleet: &mut Fleet) -> Result<[String; 2]> {
     let v2 = commit(fleet, 2)?;
     wait_for_approval(fleet, &v2)?;
     let v3 = commit(fleet, 3)?;
-    let stage = wait_for_production(fleet, |stage| stage["next_commit"] == *v3)?;
-    ensure!(stage["commit"] == *v2 && stage["candidates"][0]["changed_clusters"] == 2, "{stage}");
+    let stage = wait_for_approval(fleet, &v3)?;
+    ensure!(stage["candidates"][0]["commit"] == *v2 && stage["candidates"][0]["changed_clusters"] == 2, "{stage}");
     Ok([v2, v3])
 }
 
@@ -105,9 +105,9 @@ fn dev_runs_v3_while_production_is_given_v2_by_a_new_leader() -> Result<()> {
     wait_for_approval(fleet, &v3)?;
     check_banners(fleet, ["v3 on dev.", "v3 on staging.", "v2 on www."])?;
 
-    // A newer commit takes the place of the pending one only when it is named.
+    // The stage takes the newest commit that has arrived. The one before stays eligible.
     let v4 = commit(fleet, 4)?;
-    wait_for_production(fleet, |stage| stage["next_commit"] == *v4)?;
+    wait_for_approval(fleet, &v4)?;
     expect(fleet, "get stages web-dev", 0, "eligible")?;
     let diff = expect(fleet, &format!("rollout diff web-prod --commit {v4:.7}"), 0, "v2 on ${host} → v4 on ${host}")?;
     ensure!(diff.contains("<b>v3") && !diff.contains("<b>v2"), "{diff}");
@@ -140,13 +140,12 @@ fn withdraw_and_hotfix(fleet: &Fleet) -> Result<()> {
     expect(fleet, "rollback web-staging", 0, "")?;
     expect(fleet, &format!("rollout approve web-prod --commit {v5}"), 1, "rolled back")?;
     expect(fleet, &format!("wait --commit {v5} --bundle web-prod --timeout 2m"), 1, "main/web-staging")?;
-    expect(fleet, "rollout retry web-staging", 1, "`drover rollback main/web-staging --unpin`")?;
 
-    // Staging is pinned, so it proves nothing.
+    // Staging is stopped, and this commit does not revert what it has rolled back.
     let v6 = commit(fleet, 6)?;
     wait(fleet, "dev", &v6)?;
     let (stages, _) = Cli::new(fleet, "context").expect("get stages web-prod -o json", 0, &v6)?;
-    ensure!(stages.contains("`drover rollback main/web-staging --unpin`"), "{stages}");
+    ensure!(stages.contains("`drover rollout approve main/web-staging --commit"), "{stages}");
     expect(fleet, &format!("rollout approve web-prod --commit {v6}"), 1, "main/web-staging")?;
     expect(fleet, &format!("rollout hotfix web-prod --commit {v6}"), 2, "--reason")?;
     expect(fleet, &format!("rollout hotfix web-dev --commit {v6} --reason no"), 1, "promotedFrom")?;
@@ -183,18 +182,18 @@ fn retry_is_suggested_only_while_the_hub_accepts_it() -> Result<()> {
         expect(&fleet, "rollback web-staging", 0, "")?;
         expect(&fleet, "rollout retry web-prod", 1, "rolled back in main/web-staging")?;
         let reads = ["rollout list web-prod", "rollout describe web-prod", "explain prod-eu web-prod"];
-        let commands = ["approve", "resume", "pause", "abort", "expedite", "skip --cluster prod-eu"];
-        let commands = commands.map(|command| (format!("rollout {command} web-prod"), 1));
-        for (line, code) in reads.map(|line| (line.to_owned(), 0)).into_iter().chain(commands) {
-            let (stdout, stderr) = Cli::new(&fleet, "context").expect(&line, code, "aborted")?;
+        let commands = ["approve", "resume", "expedite"].map(|command| (format!("rollout {command} web-prod"), 1, ""));
+        for (line, code, text) in reads.map(|line| (line.to_owned(), 0, "aborted")).into_iter().chain(commands) {
+            let (stdout, stderr) = Cli::new(&fleet, "context").expect(&line, code, text)?;
             ensure!(!stdout.contains(RETRY) && !stderr.contains(RETRY), "{line}: {stdout}{stderr}");
         }
 
-        expect(&fleet, "rollback web-staging --unpin", 0, "")?;
         expect(&fleet, "rollout retry web-staging", 0, "")?;
-        let describe = || fleet.drover(&["rollout", "describe", "web-prod"]);
-        wait_for_value("the advice to retry", describe, |text| text.contains(RETRY))?;
-        expect(&fleet, "rollout retry web-prod", 0, "")?;
+        wait(&fleet, "staging", &v2)?;
+        if operator_aborts {
+            expect(&fleet, "rollout describe web-prod", 0, RETRY)?;
+            expect(&fleet, "rollout retry web-prod", 0, "")?;
+        }
         wait_for_approval(&fleet, &v2)?;
     }
     Ok(())
@@ -216,7 +215,7 @@ fn waiting_commits_are_explained_and_keep_their_pending_status() -> Result<()> {
     expect(&fleet, "explain prod-eu web-prod", 0, "main/web-staging")?;
     expect(&fleet, "explain prod-eu web-prod -o json", 0, "\"promotion\"")?;
     expect(&fleet, "rollout describe web-prod", 0, "main/web-staging")?;
-    expect(&fleet, "rollout pause web-prod", 1, "until a commit is promoted")?;
+    expect(&fleet, "rollout abort web-prod", 1, "no release has arrived")?;
     expect(&fleet, &format!("wait --commit {v1} --bundle web-prod --timeout 3s"), 9, "waiting for main/web-dev")?;
     fleet.join_all(&["dev"])?;
     wait_for_approval(&fleet, &v1)?;

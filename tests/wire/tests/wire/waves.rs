@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Backend, bundle, wait_for};
+use tests_tools::fleet::{Backend, bundle, wait_for, wait_for_value};
 use tests_wire::hub::{Hub, config_map};
 
 use super::policies::{SERVER, rollout, wait};
@@ -56,15 +56,16 @@ fn start(policies: &[(&str, &str)]) -> Result<Hub> {
 #[test]
 #[ignore = "slow end-to-end test"]
 fn failed_release_is_rolled_back_and_not_retried() -> Result<()> {
-    let policy = r#"waves: [{take: 2}, {}], onFailure: rollback"#;
+    let policy = r#"waves: [{take: 2, soak: 0s}, {}], onFailure: rollback"#;
     let hub = start(&[("web", policy)])?;
     let first = hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
     wait(&hub, "web", "done", 3)?;
 
     hub.fleet.repo.write("web/server.yaml", SERVER)?;
     hub.fleet.repo.commit("two")?;
-    let aborted = wait(&hub, "web", "aborted", 0)?;
-    ensure!(aborted["stopped_by"]["reason"].as_str().is_some_and(|why| why.contains("failed")), "{aborted:#}");
+    let is_rolled_back = |now: &Json| now["status"] == "rolled_back";
+    let back = wait_for_value("the rollback", || rollout(&hub, "web"), is_rolled_back)?;
+    ensure!(back["message"].as_str().is_some_and(|why| why.contains("Git still asks for that release")), "{back:#}");
     let all_back = |status: &Json| {
         let clusters = status["clusters"].as_array().cloned().unwrap_or_default();
         let is_back = |cluster_status: &Json| {
@@ -77,7 +78,7 @@ fn failed_release_is_rolled_back_and_not_retried() -> Result<()> {
 
     // The history records the rollback, the failed cluster and its spoke's error message.
     let history: Json = serde_json::from_str(&hub.fleet.drover(&["history", "web", "-o", "json"])?)?;
-    let (back, failed) = (&history["rollouts"][1], &history["rollouts"][2]);
+    let (back, failed) = (&history["rollouts"][0], &history["rollouts"][1]);
     ensure!(back["is_rollback"] == true && back["state"] == "done" && back["commit"] == first.as_str(), "{history:#}");
     ensure!(failed["failed"][0]["cluster"] == "b", "{history:#}");
     let why = failed["failed"][0]["message"].as_str().context("no message")?;
@@ -94,9 +95,9 @@ pub(super) fn unix_minutes() -> Result<u64> {
 #[ignore = "slow end-to-end test"]
 fn take_selects_a_canary_and_window_opens_on_schedule() -> Result<()> {
     // The first release goes to clusters as they join; approval is required from the second on.
-    let hub = start(&[("few", "waves: [{take: 1}, {}]")])?;
+    let hub = start(&[("few", "waves: [{take: 1, soak: 0s}, {}]")])?;
     wait(&hub, "few", "done", 3)?;
-    let few = ("few", "waves: [{take: 1}, {approval: required}]");
+    let few = ("few", "waves: [{take: 1, soak: 0s}, {approval: required}]");
     // The window opens in one to two minutes.
     let opens = unix_minutes()? + 2;
     let night =
@@ -128,7 +129,7 @@ kind: RolloutPolicy
 metadata: {name: asks}
 spec:
   waves:
-  - {name: first, selector: {matchLabels: {wave: first}}}
+  - {name: first, selector: {matchLabels: {wave: first}}, soak: 0s}
   - {name: rest, selector: {}, approval: required}
 ---
 apiVersion: drover.dev/v1alpha1
@@ -156,7 +157,6 @@ fn cluster_joining_mid_rollout_gets_the_release_of_its_wave() -> Result<()> {
         hub.fleet.join(cluster, Backend::Memory)?;
     }
     let approve = ["rollout", "approve", "web", "--reason", "looked at"];
-    // A wave needs no approval while none of its clusters has joined.
     wait_for("the first release to reach all clusters", || {
         let now = rollout(&hub, "web").unwrap_or_default();
         if now["waves"][1]["status"] == "awaiting_approval" {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hub_core::state::Bundle;
+use hub_delivery::facts::Bundle;
 use hub_desired::source::selector::Selector;
 use hub_views::status::index::Order;
 use hub_views::status::{
@@ -102,7 +102,7 @@ pub(super) fn select(
     let summaries = status::rollout_summaries_where(fleet, store, |name: &str, bundle: &Bundle| {
         let covered = visible.as_ref().map(|visible| visible.clusters_of(name));
         let is_target = |cluster: &u32| {
-            covered.as_ref().is_none_or(|own| own.contains(*cluster)) && bundle.goals.wanted().0.contains_key(cluster)
+            covered.as_ref().is_none_or(|own| own.contains(*cluster)) && bundle.wanted.get(*cluster).is_some()
         };
         (named.is_empty() || named.contains(name)) && matching.as_ref().is_none_or(|all| all.iter().any(is_target))
     });

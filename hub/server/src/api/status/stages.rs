@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::access::Coverage;
-use hub_core::state::Eligibility;
 use hub_desired::source::selector::Selector;
-use hub_views::status::{self, CandidateView, StageView};
+use hub_views::status::{self, CandidateView, Eligibility, StageView};
 use proto_wire::status as wire;
 use tonic::Status;
 

@@ -178,10 +178,6 @@ fn rollouts_with_state(
         let head = source.and_then(|source| source.head.as_ref());
         head.is_some_and(|head| views.status.defects(&head.defects).contains_key(bundle))
     };
-    let cannot_retry = |name: &str| {
-        let fleet = caller.state.fleet();
-        fleet.bundles().get(name).is_some_and(|bundle| hub_views::status::retry_obstacle(fleet, bundle).is_some())
-    };
     let mut rollouts = views.rollouts(caller, bundles);
     let now_millis = hub_views::status::fleet_time(caller.state.fleet(), &*views.status);
     for summary in select(caller, &views.status, bundles, &Selector::default())? {
@@ -193,10 +189,10 @@ fn rollouts_with_state(
         rollout.failed_clusters = count(summary.failed_clusters);
         rollout.set_state(state_to_wire(summary.state));
         rollout.blocked_by_defect = summary.state == RolloutState::Blocked && has_defect(&summary.bundle);
-        rollout.cannot_retry = cannot_retry(&summary.bundle);
         rollout.unrendered_clusters = u32::try_from(summary.unrendered_clusters).unwrap_or(u32::MAX);
         rollout.awaited_clusters = summary.awaited_clusters;
         rollout.notes = summary.notes;
+        rollout.earlier = summary.earlier.into_iter().map(rollouts::earlier).collect();
         if matches!(summary.state, RolloutState::AwaitingApproval | RolloutState::Blocked) && !bundles.is_empty() {
             rollout.notes.extend(super::changes::coverage_notes(caller, &*views.status, &summary.bundle));
         }

@@ -1,50 +1,36 @@
-//! Converts rollout views to their protobuf messages.
+//! Converts rollout views and the journal to their protobuf messages.
 
-use hub_core::access::Coverage;
-use hub_core::planner::rollout::WaveState;
-use hub_core::state::rollout::{Attribution, State};
-use hub_core::state::{Bundle, CommitOutcome, Ending, FailedCluster, Fleet, Release, RolloutRecord};
-use hub_desired::source::catalog::spec::OnFailure;
-use hub_desired::waves::title;
-use hub_views::status::{self, RollbackCheck, RolloutState, RolloutSummary, RolloutView, UnrestoredCluster, WaveView};
+use hub_core::state::{Attribution, Fleet, stored_text};
+use hub_delivery::facts::Actor;
+use hub_delivery::facts::journal::{self, Ending};
+use hub_views::status::{
+    self, BundleStage, EarlierRollout, Phase, RollbackCheck, RolloutView, UnrestoredCluster, WaveState, WaveView,
+};
 use proto_wire::status::{self as wire, PastRollout, PastWave, RolloutDetails, RolloutPhase, Wave};
 use proto_wire::timestamp;
+use roaring::RoaringBitmap;
 
-use crate::api::status::fleet_wire::count;
+use crate::api::status::fleet_wire::{convert_enum, count};
+use crate::api::status::rollouts::state_to_wire;
 use crate::status::StatusStore;
-
-/// The title of the only wave of a bundle that updates all clusters at once.
-const SINGLE_WAVE: &str = "all clusters";
 
 /// The rollouts of `bundles`, or of all bundles if it is empty, sorted by name. Only named bundles get their history.
 pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, bundles: &[String]) -> Vec<RolloutDetails> {
-    let with_waves = status::rollouts(fleet, store, bundles).into_iter().map(|view| {
-        let Some(bundle) = fleet.bundles().get(&view.bundle) else { return rollout(view) };
-        let rollout = with_unrestored(store, fleet, &Coverage::Full, rollout(view));
-        if bundles.is_empty() { rollout } else { with_history(fleet, bundle, rollout) }
+    let all = status::rollouts(fleet, store, bundles).into_iter().map(|view| {
+        let rollout = with_unrestored(store, fleet, None, rollout(view));
+        if bundles.is_empty() { rollout } else { with_history(fleet, rollout) }
     });
-    let is_at_once = |name: &str, bundle: &Bundle| {
-        bundle.rollout.is_none() && (bundles.is_empty() || bundles.iter().any(|one| one == name))
-    };
-    let at_once = status::rollout_summaries_where(fleet, store, is_at_once).into_iter().filter_map(|summary| {
-        let bundle = fleet.bundles().get(&summary.bundle)?;
-        let rollout = all_at_once(store, bundle, summary, |_| true);
-        Some(if bundles.is_empty() { rollout } else { with_releases(bundle, rollout) })
-    });
-    let mut all: Vec<RolloutDetails> = with_waves.chain(at_once).collect();
-    all.sort_by(|a, b| a.bundle.cmp(&b.bundle));
-    all
+    all.collect()
 }
 
-/// Adds the clusters in the caller's scope that the last rollback has not restored.
+/// Adds the covered clusters that the last rollback has not restored.
 pub(super) fn with_unrestored(
     store: &StatusStore,
     fleet: &Fleet,
-    coverage: &Coverage,
+    covered: Option<&RoaringBitmap>,
     rollout: RolloutDetails,
 ) -> RolloutDetails {
-    let Some(bundle) = fleet.bundles().get(&rollout.bundle) else { return rollout };
-    let covered = if let Coverage::Part(covered) = coverage { Some(covered) } else { None };
+    let Some(bundle) = fleet.bundle(&rollout.bundle).filter(|_| rollout.is_rollback) else { return rollout };
     let found = RollbackCheck { fleet, replica: store, name: &rollout.bundle, bundle, covered }.remaining();
     let cluster = |UnrestoredCluster { cluster, obstacle, message }| wire::NotRolledBack {
         cluster,
@@ -58,168 +44,87 @@ pub(super) fn with_unrestored(
     }
 }
 
-/// Adds the bundle's rollouts.
-fn with_history(fleet: &Fleet, bundle: &Bundle, mut rollout: RolloutDetails) -> RolloutDetails {
-    let records = fleet.rollout_records(bundle);
-    for (at, record) in records.iter().enumerate() {
-        let before = at.checked_sub(1).and_then(|before| records.get(before));
-        let is_repeated = before.is_some_and(|before| before.is_rollback && before.release == record.release);
-        if is_repeated
-            && record.is_rollback
-            && record.revision.is_none()
-            && record.moved == 0
-            && record.state == State::Done
-        {
-            continue;
-        }
-        let is_current = at + 1 == records.len();
-        let is_superseded = !is_current && matches!(record.ending(), Some(Ending::Superseded(_)));
-        let mut past =
-            past_rollout(record, if is_superseded { RolloutPhase::Superseded } else { phase(&record.state) });
-        past.not_rolled_back = count(status::unrestored_count(bundle, &records, at));
-        past.undone_by = status::undone_by(bundle, &records, at).unwrap_or(0);
-        if past.stopped_by.is_none() {
-            past.requested_by = record.requested_by.as_ref().map(attribution);
-        }
-        if is_current {
-            rollout.record = Some(past);
-        } else {
+/// Adds the rollouts of the bundle's stage, apart from those that have changed no cluster.
+fn with_history(fleet: &Fleet, mut rollout: RolloutDetails) -> RolloutDetails {
+    let Some(stage) = BundleStage::of(fleet.delivery(), &rollout.bundle) else { return rollout };
+    for record in stage.record.rollouts_of(stage.stage) {
+        let past = past_rollout(fleet, stage, record);
+        if record.number == rollout.number {
+            let unrestored = rollout.not_rolled_back.len() as u64 + u64::from(rollout.not_rolled_back_omitted);
+            rollout.record = Some(PastRollout {
+                phase: rollout.phase,
+                stopped_by: rollout.stopped_by.clone(),
+                updated_clusters: past.updated_clusters.max(rollout.updated_clusters),
+                not_rolled_back: count(unrestored),
+                ..past
+            });
+        } else if record.is_rollback() || !record.is_idle() && record.number < rollout.number {
             rollout.history.push(past);
         }
     }
     rollout
 }
 
-/// Presents a bundle that updates all clusters at once, and so has no stored rollout, as a rollout with one wave.
-pub(super) fn all_at_once(
-    store: &StatusStore,
-    bundle: &Bundle,
-    summary: RolloutSummary,
-    is_counted: impl Fn(u32) -> bool,
-) -> RolloutDetails {
-    let RolloutSummary { clusters, healthy_clusters: healthy, failed_clusters: failed, .. } = summary;
-    let (phase, wave_state) = match summary.state {
-        RolloutState::Succeeded | RolloutState::Incomplete => (RolloutPhase::Done, wire::WaveState::Done),
-        RolloutState::Failed => (RolloutPhase::Failed, wire::WaveState::Failed),
-        _ if healthy == clusters => (RolloutPhase::Done, wire::WaveState::Done),
-        _ => (RolloutPhase::Running, wire::WaveState::Running),
-    };
-    let disconnected = store.planner_inputs().connectivity.disconnected;
-    let offline =
-        disconnected.iter().filter(|cluster| bundle.goal().contains_key(cluster) && is_counted(*cluster)).count()
-            as u64;
-    let held = bundle.deletions.held().keys().filter(|cluster| is_counted(**cluster)).count() as u64;
-    let unrendered = summary.unrendered_clusters;
-    let wave = Wave {
-        title: SINGLE_WAVE.into(),
-        state: wave_state.into(),
-        max_concurrent: count(clusters),
-        clusters: count(clusters),
-        healthy: count(healthy),
-        updating: count(clusters.saturating_sub(healthy + failed + offline + held + unrendered)),
-        failed: count(failed),
-        offline: count(offline),
-        held: count(held),
-        start_time: timestamp(summary.start_unix_millis),
-        ..Wave::default()
-    };
-    RolloutDetails {
-        bundle: summary.bundle,
-        release: bundle.past.release().to_string(),
-        commit: summary.commit,
-        phase: phase.into(),
-        clusters: count(clusters),
-        healthy_clusters: count(healthy),
-        waves: vec![wave],
-        updated_clusters: count(clusters.saturating_sub(held + unrendered)),
-        ..RolloutDetails::default()
-    }
-}
-
-/// Adds the releases of a bundle without stored rollouts as its history.
-fn with_releases(bundle: &Bundle, rollout: RolloutDetails) -> RolloutDetails {
-    let past_release = |release: &Release| PastRollout {
-        release: release.release.to_string(),
-        commit: release.commit.clone(),
-        phase: RolloutPhase::Superseded.into(),
-        updated_clusters: count(release.clusters.values().map(|clusters| clusters.0.len()).sum()),
-        waves: vec![PastWave {
-            title: SINGLE_WAVE.into(),
-            start_time: timestamp(release.at_unix_millis),
-            ..PastWave::default()
-        }],
-        ..PastRollout::default()
-    };
-    let with_outcome = |past: PastRollout| {
-        let result = bundle.past.results().list().iter().rfind(|result| result.commit == past.commit);
-        match result.map(|result| &result.outcome) {
-            Some(CommitOutcome::Succeeded) => PastRollout { phase: RolloutPhase::Done.into(), ..past },
-            Some(CommitOutcome::Failed { clusters, more }) => PastRollout {
-                phase: RolloutPhase::Failed.into(),
-                failed: clusters.iter().map(failed_cluster).collect(),
-                failed_omitted: count(*more),
-                ..past
-            },
-            Some(CommitOutcome::Absent | CommitOutcome::Unfinished) | None => past,
-        }
-    };
-    let mut history: Vec<PastRollout> = bundle.past.releases().iter().map(past_release).collect();
-    let record = history.pop().map(|current| PastRollout { phase: rollout.phase, ..current });
-    RolloutDetails { history: history.into_iter().map(with_outcome).collect(), record, ..rollout }
-}
-
 pub(super) fn rollout(view: RolloutView) -> RolloutDetails {
-    let RolloutView { bundle, rollout, clusters, healthy, waves, has_queued_goal, pinned, is_impaired, .. } = view;
-    let failed_wave = match &rollout.state {
-        State::Failed(place) => title(&rollout.policy, place),
-        _ => String::new(),
+    let stopped_by = match &view.phase {
+        Phase::Paused(by) | Phase::Aborted(by) => Some(attribution(by)),
+        Phase::Running | Phase::Failed | Phase::Done | Phase::Superseded => None,
     };
     RolloutDetails {
-        bundle,
-        number: rollout.number,
-        release: rollout.release.to_string(),
-        commit: rollout.commit.clone(),
-        goal: rollout.goal.0.to_vec().into(),
-        phase: phase(&rollout.state).into(),
-        stopped_by: stopped_by(&rollout.state),
-        failed_wave,
-        is_rollback: rollout.is_rollback,
-        has_queued: has_queued_goal,
-        pinned: pinned.as_ref().map(|(release, _)| release.to_string()).unwrap_or_default(),
-        pinned_by: pinned.map(|(_, by)| attribution(&by)),
-        expedited_by: rollout.expedited.as_ref().map(attribution),
-        impaired: is_impaired,
-        clusters: count(clusters),
-        healthy_clusters: count(healthy),
-        updated_clusters: count(rollout.moved.0.len()),
-        waves: waves.into_iter().map(|view| wave(view, &rollout.state)).collect(),
-        end_time: timestamp(rollout.ended_unix_millis),
-        continues_on_failure: rollout.policy.on_failure == OnFailure::Continue,
+        bundle: view.bundle,
+        number: view.number,
+        release: view.release.to_string(),
+        commit: view.commit,
+        goal: view.goal.map(|goal| goal.0.to_vec()).unwrap_or_default().into(),
+        phase: phase(&view.phase).into(),
+        stopped_by,
+        failed_wave: view.failed_wave.unwrap_or_default(),
+        is_rollback: view.is_rollback,
+        has_queued: view.has_queued_goal,
+        pinned: if view.pinned_by.is_some() { view.release.to_string() } else { String::new() },
+        pinned_by: view.pinned_by.as_ref().map(attribution),
+        expedited_by: view.expedited_by.as_ref().map(attribution),
+        impaired: view.is_impaired,
+        clusters: count(view.clusters),
+        healthy_clusters: count(view.healthy),
+        updated_clusters: count(view.updated),
+        waves: view.waves.into_iter().map(wave).collect(),
+        end_time: timestamp(view.ended_unix_millis),
+        continues_on_failure: view.continues_on_failure,
+        cannot_retry: view.cannot_retry,
         ..RolloutDetails::default()
     }
 }
 
-fn phase(state: &State) -> RolloutPhase {
-    match state {
-        State::Running => RolloutPhase::Running,
-        State::Failed(_) => RolloutPhase::Failed,
-        State::Paused(_) => RolloutPhase::Paused,
-        State::Aborted(_) => RolloutPhase::Aborted,
-        State::Done => RolloutPhase::Done,
+pub(super) fn earlier(rollout: EarlierRollout) -> wire::EarlierRollout {
+    wire::EarlierRollout {
+        number: rollout.number,
+        commit: rollout.commit,
+        goal: rollout.goal.0.to_vec().into(),
+        state: state_to_wire(rollout.state).into(),
+        message: rollout.message.into(),
+        wave: rollout.wave,
+        wave_index: rollout.wave_index,
+        replaced: rollout.is_replaced,
+        healthy_clusters: count(rollout.healthy_clusters),
+        failed_clusters: count(rollout.failed_clusters),
     }
 }
 
-fn wave(view: WaveView, rollout: &State) -> Wave {
-    let state = match (view.state, rollout) {
-        (WaveState::Later, _) => wire::WaveState::Pending,
-        (WaveState::Approval, _) => wire::WaveState::AwaitingApproval,
-        (WaveState::InProgress, _) => wire::WaveState::Running,
-        (WaveState::Soaking(_), _) => wire::WaveState::Soaking,
-        (WaveState::Stopped, State::Paused(_)) => wire::WaveState::Paused,
-        (WaveState::Stopped, State::Failed(_)) => wire::WaveState::Failed,
-        (WaveState::Stopped, _) => wire::WaveState::Aborted,
-        (WaveState::Done, _) => wire::WaveState::Done,
-    };
+fn phase(phase: &Phase) -> RolloutPhase {
+    match phase {
+        Phase::Running => RolloutPhase::Running,
+        Phase::Paused(_) => RolloutPhase::Paused,
+        Phase::Failed => RolloutPhase::Failed,
+        Phase::Aborted(_) => RolloutPhase::Aborted,
+        Phase::Done => RolloutPhase::Done,
+        Phase::Superseded => RolloutPhase::Superseded,
+    }
+}
+
+convert_enum!(wave_state, WaveState, WaveState: Pending AwaitingApproval Running Soaking Paused Failed Aborted Done);
+
+fn wave(view: WaveView) -> Wave {
     let issues = view.problems.into_iter().map(|one| wire::ClusterIssue {
         cluster: one.cluster,
         failed: one.has_failed,
@@ -233,7 +138,7 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
     Wave {
         title: view.title,
         index: view.wave,
-        state: state.into(),
+        state: wave_state(view.state).into(),
         soak_remaining_millis: view.soak_remaining_millis,
         max_concurrent: count(view.slots),
         clusters: count(view.clusters),
@@ -256,52 +161,80 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
     }
 }
 
-fn failed_cluster(one: &FailedCluster) -> wire::ClusterIssue {
-    wire::ClusterIssue {
-        recovered: false,
-        cluster: one.0.clone(),
+fn past_rollout(fleet: &Fleet, stage: BundleStage<'_>, record: &journal::Rollout) -> PastRollout {
+    let release = record.release.and_then(|number| stage.app.releases.find(number));
+    let by_hub = |reason: &str| Some(wire::Attribution { actor: stored_text::HUB.into(), reason: reason.into() });
+    let (phase, stopped_by) = match &record.ending {
+        None => (RolloutPhase::Running, None),
+        Some(Ending::Completed) => (RolloutPhase::Done, None),
+        Some(Ending::Failed { .. }) => (RolloutPhase::Failed, None),
+        Some(Ending::Aborted(by) | Ending::RolledBack(by)) => (RolloutPhase::Aborted, Some(actor(by))),
+        Some(Ending::Withdrawn) => (RolloutPhase::Aborted, by_hub("the release was withdrawn in an earlier stage")),
+        Some(Ending::Superseded(by)) => (RolloutPhase::Superseded, by.as_ref().map(actor)),
+        Some(Ending::Reverted) => (RolloutPhase::Superseded, by_hub("Git has reverted its change")),
+        Some(Ending::Interrupted) => {
+            (RolloutPhase::Superseded, by_hub("the hub was restored, or the bundles were regrouped"))
+        }
+    };
+    let failed = record.failed.iter().map(|failed| wire::ClusterIssue {
+        cluster: fleet.names().get(&failed.cluster).map_or("a removed cluster", String::as_str).to_owned(),
         failed: true,
-        message: status::describe_cause(&one.cause()),
-        awaited: false,
-        pulling: false,
-        held: false,
-        failing: false,
+        message: status::describe_cause(&failed.cause),
+        ..wire::ClusterIssue::default()
+    });
+    let waves = record.waves.iter().filter(|wave| {
+        wave.moved > 0 || !wave.approvers.is_empty() || wave.ended_unix_millis != wave.began_unix_millis
+    });
+    PastRollout {
+        number: record.number,
+        release: release.map(|release| stage.bundle.release_digest(release.content).to_string()).unwrap_or_default(),
+        commit: record.commit.clone(),
+        revision: release
+            .zip(stage.bundle.spec.home)
+            .map(|(own, home)| home.goal(Some(own.number)).to_string())
+            .unwrap_or_default(),
+        is_rollback: record.is_rollback(),
+        phase: phase.into(),
+        stopped_by,
+        requested_by: record.rollback.as_ref().and_then(|rollback| rollback.by.as_ref()).map(actor),
+        undone_by: undone_by(stage, record).unwrap_or(0),
+        refused: false,
+        start_time: timestamp(record.started_unix_millis),
+        end_time: timestamp(record.ended_unix_millis),
+        waves: waves.map(past_wave).collect(),
+        updated_clusters: count(record.moved),
+        failed: failed.collect(),
+        failed_omitted: count(record.failed_more),
+        not_rolled_back: count(record.rollback.as_ref().map_or(0, |rollback| rollback.unrestored)),
     }
 }
 
-fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
-    let wave = |wave: &hub_core::state::WaveRecord| PastWave {
+/// The number of the rollback that has gone back beyond the rollout.
+fn undone_by(stage: BundleStage<'_>, record: &journal::Rollout) -> Option<u64> {
+    let mut later = stage.record.rollouts_of(stage.stage).filter(|later| later.number > record.number);
+    let rollback = later.find(|later| {
+        let Some(rollback) = &later.rollback else { return false };
+        match (record.release, rollback.from) {
+            (Some(own), Some(from)) => later.release < Some(own) && own <= from,
+            _ => later.number == record.number + 1,
+        }
+    });
+    rollback.filter(|_| !record.is_rollback()).map(|rollback| rollback.number)
+}
+
+fn past_wave(wave: &journal::Wave) -> PastWave {
+    let is_person = |by: &&Actor| by.groups.is_some() || wave.approvers.len() > 1;
+    PastWave {
         title: wave.title.clone(),
         start_time: timestamp(wave.began_unix_millis),
-        approved_by: wave.approved.as_ref().map(attribution),
-        approvers: wave.approvers.iter().map(attribution).collect(),
+        approved_by: wave.approvers.last().map(actor),
+        approvers: wave.approvers.iter().filter(is_person).map(actor).collect(),
         end_time: timestamp(wave.ended_unix_millis),
-    };
-    PastRollout {
-        number: past.number,
-        release: past.release.to_string(),
-        is_rollback: past.is_rollback,
-        phase: phase.into(),
-        stopped_by: stopped_by(&past.state),
-        requested_by: None,
-        undone_by: 0,
-        refused: past.state.is_refused(),
-        end_time: timestamp(past.ended_unix_millis),
-        waves: past.waves.iter().map(wave).collect(),
-        updated_clusters: count(past.moved),
-        failed: past.failed.iter().map(failed_cluster).collect(),
-        failed_omitted: count(past.failed_more),
-        commit: past.commit.clone(),
-        revision: past.revision.map(|id| id.to_string()).unwrap_or_default(),
-        not_rolled_back: count(past.unrestored),
     }
 }
 
-fn stopped_by(state: &State) -> Option<wire::Attribution> {
-    match state {
-        State::Paused(by) | State::Aborted(by) => Some(attribution(by)),
-        State::Running | State::Failed(_) | State::Done => None,
-    }
+fn actor(by: &Actor) -> wire::Attribution {
+    attribution(&status::attribution(by))
 }
 
 fn attribution(Attribution { actor, reason }: &Attribution) -> wire::Attribution {

@@ -5,7 +5,7 @@ use hub_core::state::Fleet;
 use hub_views::status;
 use proto_wire::status::{ClusterIssue, PastRollout, RolloutDetails, SourceDetails};
 
-use super::rollouts::{all_at_once, rollout, with_unrestored};
+use super::rollouts::{rollout, with_unrestored};
 use crate::api::status::fleet_wire::count;
 use crate::status::StatusStore;
 
@@ -61,21 +61,8 @@ fn partial(
     whole: RolloutDetails,
 ) -> Option<RolloutDetails> {
     let (name, (visible, Coverage::Part(covered))) = (&whole.bundle, scope) else { return None };
-    let bundle = fleet.bundles().get(name)?;
-    let mut own = match status::rollout_within(fleet, store, name, covered) {
-        Some(view) => {
-            let own = RolloutDetails {
-                updated_clusters: count(view.rollout.moved.0.intersection_len(covered)),
-                ..rollout(view)
-            };
-            with_unrestored(store, fleet, scope.1, own)
-        }
-        None => {
-            let summary = status::rollout_summaries_where(fleet, store, |other, _| other == name).pop()?;
-            let summary = status::scoped::rollout_summary(fleet, scope, summary)?;
-            all_at_once(store, bundle, summary, |cluster| covered.contains(cluster))
-        }
-    };
+    let mut own =
+        with_unrestored(store, fleet, Some(covered), rollout(status::rollout_within(fleet, store, name, covered)?));
     let titles: Vec<String> = own.waves.iter().map(|wave| wave.title.clone()).collect();
     if !titles.contains(&own.failed_wave) {
         own.failed_wave.clear();
