@@ -103,11 +103,13 @@ fn fault_escapes(seed: usize, cover: &str) -> bool {
     };
     let first = seed * 100;
     let [.., size, key] = draw(first);
-    let faulty = &labels(first)[key % 2];
+    // `take` alone chooses the first cluster.
+    let last = first + 7 + size % 32;
+    let faulty = &labels(last)[key % 2];
     let policy = format!(r#"{{"waves": [{{"take": 1, "soak": "1m"{cover}}}, {{"name": "rest"}}]}}"#);
-    let outcome = run_with(first..first + 8 + size % 32, &policy, |number, site| {
+    let outcome = run_with(first..last + 1, &policy, |number, site| {
         site.fails = labels(number).contains(faulty);
-        site.is_offline = number != first && draw(number)[2] < 26;
+        site.is_offline = number != last && draw(number)[2] < 26;
         site.labels = labels(number).map(|(key, value)| (key.to_owned(), value)).into();
     });
     assert!(outcome.stopped.is_some(), "seed {seed}");
@@ -124,17 +126,21 @@ fn fault_of_a_covered_kind_never_leaves_the_first_wave() {
 }
 
 #[test]
-fn an_offline_kind_holds_a_wave_with_cover_and_is_named_to_the_approver_without() {
+fn an_offline_kind_holds_no_wave_and_is_named_to_the_approver() {
     let site = |number: usize, site: &mut SimulatedCluster| {
         site.labels.insert("hardware".into(), if number > 3 { "arm" } else { "x86" }.into());
         site.is_offline = number > 3;
     };
-    let run = |canary: &str| run(&format!(r#"{{"waves": [{{{canary}}}, {{"approval": "required"}}]}}"#), site);
-    let covered = run(r#""take": 1, "cover": ["hardware"]"#);
-    assert_eq!((covered.stopped.as_deref(), covered.reached), (Some("wave 1 is waiting for offline clusters: c4"), 1));
-    let outcome = run(r#""selector": {"matchLabels": {"canary": "true"}}"#);
-    assert!(
-        messages(&outcome).iter().any(|text| text.starts_with("not yet run on hardware=arm, 2 clusters (offline)")),
-        "{outcome:#?}"
-    );
+    for canary in [r#""take": 1, "cover": ["hardware"]"#, r#""selector": {"matchLabels": {"canary": "true"}}"#] {
+        let outcome = run(&format!(r#"{{"waves": [{{{canary}}}, {{"approval": "required"}}]}}"#), site);
+        assert_eq!((outcome.stopped.as_deref(), outcome.reached), (None, 4));
+        let is_named = |text: &&str| text.starts_with("not yet run on hardware=arm, 2 clusters (offline)");
+        assert!(messages(&outcome).iter().any(is_named), "{outcome:#?}");
+    }
+}
+
+#[test]
+fn a_wave_whose_clusters_are_all_offline_waits() {
+    let outcome = run(POLICY, |number, site| site.is_offline = number == 0);
+    assert_eq!((outcome.stopped.as_deref(), outcome.reached), (Some("canary is waiting for offline clusters: c0"), 0));
 }

@@ -3,6 +3,7 @@
 use hub_delivery::facts::{Status, unrendered};
 use hub_releases::facts::{Branch, Cause, Clusters, Flag, Number, Progress as Mark, Release, Union, places};
 use hub_releases::rules::holds::Hold;
+use proto_model::time::format_duration;
 
 use super::bundle_stage::BundleStage;
 use super::commit_evidence::Evidence;
@@ -13,7 +14,7 @@ use super::hold::describe_hold;
 use super::message::Message;
 use super::replica::ConnectionState;
 use super::rollout_model::Rollout;
-use super::rollout_progress::{Availability, Progress, describe_clusters};
+use super::rollout_progress::{Availability, Progress, describe_in};
 use super::rollout_stop::{stop, stop_of};
 use super::rollout_summary::operator_wait;
 use super::words::{STOPPED, with_more};
@@ -111,7 +112,9 @@ impl<'c, 'a> Scope<'c, 'a> {
         let failed = broken | (stage.app.failed_with(own.release.content, &places) - recovered);
         let failure = self.failure(&outcome, &failed, &evidence).filter(|_| !all.is_empty());
         let restricted = |cause| match covered {
-            Some(_) => self.describe_now(stage, &(&progress.failed & &selected)).unwrap_or_else(|| STOPPED.into()),
+            Some(_) => {
+                describe_in(self.context, stage.name, &(&progress.failed & &selected)).unwrap_or_else(|| STOPPED.into())
+            }
             None => cause,
         };
         outcome.failure = failure.map(|cause| restricted(cause).labelled(stage.name));
@@ -158,18 +161,13 @@ impl<'c, 'a> Scope<'c, 'a> {
         let recorded = rollouts.flat_map(|rollout| &rollout.failed).filter(|one| clusters.contains(one.cluster));
         let causes = recorded.filter_map(|one| Some((self.context.cluster_name(one.cluster)?, (&*one.cause).into())));
         let running = places::clusters_of(&stage.app.running(release.content, failed));
-        let cause = problem::of_clusters(causes, clusters.len(), "was").or_else(|| self.describe_now(stage, &running));
+        let cause = problem::of_clusters(causes, clusters.len(), "was")
+            .or_else(|| describe_in(self.context, stage.name, &running));
         Some(cause.unwrap_or_else(|| with_more(format!("the release failed in {first}"), clusters.len() - 1).into()))
     }
 
-    fn describe_now(&self, stage: BundleStage<'_>, clusters: &Clusters) -> Option<Message> {
-        describe_clusters(self.context.fleet, self.context.replica, (stage.name, stage.bundle), clusters)
-    }
-
     fn stop_in_earlier_stage(&self, stage: BundleStage<'_>, release: &Release) -> Option<Message> {
-        let mut earlier = waves_until(release, stage).into_iter().map(|index| release.declaration.waves[index].stage);
-        let earlier = earlier.find(|earlier| !release.is_open(*earlier) && !release.has_finished(stage.stage))?;
-        let earlier = stage.in_stage(earlier)?;
+        let earlier = Rollout::in_stage(stage, release.number)?.withdrawn_upstream()?.own;
         Some(self.describe_stop(earlier, release.number)?.detail(&format!("that was in {}", earlier.name)))
     }
 
@@ -260,13 +258,29 @@ impl<'c, 'a> Scope<'c, 'a> {
         let candidates = if updating.is_empty() { earliest().unwrap_or_else(|| own.clone()) } else { updating };
         let candidates = places::clusters_of(&candidates);
         let hold = candidates.min().and_then(|cluster| describe_hold(self.context, stage.name, cluster));
-        hold.or_else(|| self.describe_now(*stage, &candidates)).unwrap_or_default()
+        hold.or_else(|| describe_in(self.context, stage.name, &candidates)).unwrap_or_default()
     }
 
     fn describe_soak(&self, stage: BundleStage<'_>, soaking: &Clusters) -> Option<Message> {
-        let cluster = places::cluster_of(soaking.min()?);
-        let wave = stage.wave_with(stage.version(cluster)?.release?, cluster)?;
-        Some(format!("{} is soaking", wave.label()).into())
+        let place = soaking.min()?;
+        let release = stage.version(places::cluster_of(place))?.release?;
+        let wave = stage.wave_with(release, places::cluster_of(place))?;
+        if hub_releases::in_doubt(&stage.delivery.rules, stage.app).contains(place) {
+            return Some(hold_words::describe(self.context, stage, release, wave.index, Hold::Doubt(place)).message);
+        }
+        let reports = self.context.waves(stage, release);
+        let report = reports.iter().find(|report| report.index == wave.index);
+        let soak = report.and_then(|report| report.soak).map(|soak| soak.secs);
+        let gate = stage.record.rollout(stage.stage, release).and_then(|rollout| rollout.gate.as_ref());
+        let state = match (gate, soak.unwrap_or_else(|| wave.release.declaration.soak_secs(wave.index))) {
+            (Some(gate), _) if gate.wave == wave.index => format!("is held because {}", gate.reason),
+            (_, 0) if report.is_some_and(|report| !report.unmeasured.is_empty()) => {
+                "is waiting for its metric gates to pass".into()
+            }
+            (_, 0) => "is soaking".into(),
+            (_, secs) => format!("is soaking for {}", format_duration(secs)),
+        };
+        Some(format!("{} {state}", wave.label()).into())
     }
 }
 

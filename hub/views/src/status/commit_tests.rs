@@ -3,7 +3,7 @@
 
 use hub_core::publish::EarlierHead;
 use hub_core::state::command::RolloutAction;
-use hub_desired::source::catalog::{Defect, DefectReason};
+use hub_desired::source::catalog::{Allowance, Defect, DefectReason, Guard};
 use proto_model::{Health, Sync};
 
 use super::commit::CommitState::{Failed, InProgress, Succeeded, Unknown};
@@ -74,7 +74,7 @@ fn a_commit_that_changes_nothing_shares_the_result_before_it() {
     hub.push("2");
     let behind = hub.commit();
     expect(&hub, &behind, InProgress, "");
-    expect(hub.report("a", WEB, REJECTED), &behind, Failed, "(a)");
+    expect(hub.report("a", WEB, REJECTED), &behind, Failed, "a was Failed");
     expect(&hub, &idle, Succeeded, "");
 }
 
@@ -134,14 +134,14 @@ fn defects_fail_a_commit_and_renderings_delay_it() {
 #[test]
 fn a_failed_commit_stays_failed_after_its_fix() {
     for (more, text) in
-        [("", "failed"), (r#", "onFailure": "rollback""#, "roll"), (r#", "onFailure": "continue""#, "(a)")]
+        [("", "failed"), (r#", "onFailure": "rollback""#, "roll"), (r#", "onFailure": "continue""#, "a was")]
     {
         let (mut hub, first) = start(&careful(more, ""));
         let bad = hub.push("bad");
         expect(hub.report("a", WEB, REJECTED), &bad, Failed, text);
         let fix = hub.push("3");
         expect(hub.apply().pass(60).apply(), &fix, Succeeded, "");
-        expect(&hub, &bad, Failed, "(a)");
+        expect(&hub, &bad, Failed, "a was Failed");
         expect(&hub, &first, Succeeded, "");
     }
 }
@@ -151,7 +151,7 @@ fn a_failure_within_the_budget_fails_the_commit_in_that_cluster() {
     let (mut hub, _) = start(r#"{"waves": [{}], "failureBudget": 1}"#);
     let commit = hub.push("2");
     hub.report("b", WEB, REJECTED).report("a", WEB, (Sync::Applied, Health::Healthy));
-    expect(&hub, &commit, Failed, "(b)");
+    expect(&hub, &commit, Failed, "b was Failed");
     expect_of(&hub, &within(&commit, "site=a"), Succeeded, "");
     expect(hub.apply(), &commit, Succeeded, "");
 }
@@ -262,11 +262,13 @@ fn a_commit_waits_for_all_stages_and_fails_with_one() {
 #[test]
 fn a_commit_waits_for_its_removals_and_not_for_later_bundles() {
     let (mut hub, first) = start(AT_ONCE);
-    hub.declare("main/other", "ab", AT_ONCE);
+    let all = Allowance { percent: Some(100), count: None };
+    let guard = Guard { max_deleted_objects: all, max_emptied_clusters: all, ..Guard::default() };
+    hub.declare("main/other", "ab", AT_ONCE).guard = guard.clone();
     let added = hub.commit();
     expect(&hub, &first, Succeeded, "");
     assert_eq!(expect(hub.apply(), &added, Succeeded, "").deployments, 5);
-    hub.declare("main/other", "a", AT_ONCE);
+    hub.declare("main/other", "a", AT_ONCE).guard = guard;
     let narrowed = hub.commit();
     expect(&hub, &narrowed, InProgress, "main/other");
     assert_eq!(expect(hub.apply(), &narrowed, Succeeded, "").deployments, 4);

@@ -18,7 +18,7 @@ use super::rollout_actions::{commit, operate};
 const DECLARATIONS: &str = "apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
 metadata: {name: careful}
-spec: {waves: [{name: canary, selector: {matchLabels: {site: a}}}, {name: rest}], onFailure: rollback}
+spec: {waves: [{name: canary, selector: {matchLabels: {site: a}}, soak: 0s}, {name: rest}], onFailure: rollback}
 ---
 apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
@@ -95,7 +95,8 @@ fn wait_reports_offline_clusters_and_defects_and_survives_a_restart() -> Result<
     expect(&hub, &format!("rollout watch agent --commit {second}"), 0, "offline: dark")?;
     expect(&hub, &format!("wait --commit {skipped} -l site=a --timeout 1m -o json"), 0, &skipped)?;
     expect(&hub, "history agent", 0, &second[..8])?;
-    expect(&hub, "rollout pause agent", 1, "at once")?;
+    expect(&hub, "rollout pause agent", 0, "paused")?;
+    expect(&hub, "rollout resume agent", 0, "resumed")?;
 
     // Without --commit, the watch must not report the previous commit.
     let broken = hub.commit("web/web.yaml", "kind: [")?;
@@ -117,11 +118,12 @@ async fn rollbacks_fail_the_commit_and_show_their_cause() -> Result<()> {
     expect(&hub, &format!("rollout watch web --commit {second}"), 1, "rolled back by admin: a test")?;
     let history = expect(&hub, "history web", 0, "rolled back by admin: a test")?;
     ensure!(history.matches("rollback by admin: a test").count() == 1, "{history}");
-    operate(&hub, &["rollback", "--unpin"])?;
 
     let broken =
         hub.commit("web/web.yaml", &(config_map("web", "three") + "---\n" + &SERVER.replace("${size|json}", "many")))?;
     let wait = format!("wait --commit {broken} --bundle web --timeout 1m");
+    expect(&hub, &wait, 1, "not deployed, because an earlier release was rolled back")?;
+    operate(&hub, &["rollback", "--unpin"])?;
     expect(&hub, &wait, 1, "Deployment.apps web/server")?;
     wait_for("the rollback", || rollout(&hub, "web").map(|one| one["status"] == "rolled_back"))?;
     expect(&hub, "rollout describe web", 0, "(a); rolled back")?;

@@ -129,7 +129,7 @@ impl VersionTable {
 
     fn read<'a>(&mut self, update: &mut Update<'a>, content: Deployed<'a>) -> Option<Arc<Version>> {
         let Deployed { pair, commit, chart } = content;
-        if update.fleet.lost().contains_key(&pair) {
+        if [pair.variant, pair.variables].iter().any(|body| update.fleet.lost().contains(body)) {
             return None;
         }
         let template = self.templates.get(&pair.variant, update.bodies)?;

@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use hub_core::state::command::{Command, OperatorAction, OperatorRequest};
+use hub_releases::rules::memory::REMEMBERED;
 use proto_model::{Health, Sync};
 
 use super::{Axes, VersionIndex};
-use crate::limits;
 use crate::simulate::test_hub::{TestHub, WEB};
 
 const POLICY: &str = r#"{"waves": [{}], "onFailure": "continue"}"#;
@@ -79,7 +79,7 @@ fn applied_content_outlives_the_history() {
     let mut world = World::new();
     let first = world.hub.pair(WEB, "1").variant;
     world.hub.set_offline("a");
-    for tag in (2..).take(2 * limits::RELEASES_KEPT) {
+    for tag in (2..).take(2 * REMEMBERED) {
         world.hub.push(&tag.to_string());
         world.hub.apply();
     }
