@@ -54,7 +54,7 @@ pub struct Setup {
     pub web_needs_db: bool,
     /// `watch: all`.
     pub watches_all: bool,
-    /// Whether `web` and `db` declare the same `application`. Only the model of the release rules reads it.
+    /// Whether `web` and `db` declare the same `application`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_one_application: bool,
     /// Whether real processes play the history, with short soaks.

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::sync::Arc;
 
-use hub_core::planner::facts::InMemoryFacts;
+use hub_core::leader::proposals::Facts;
 use hub_core::sync::session::Item;
-use hub_desired::desired::{Rendering, VariantMeta, VariantWithChecks};
+use hub_delivery::{Cache, Library};
+use hub_desired::desired::{Rendering, VariantMeta};
 use hub_desired::goal::Pair;
 use proto_model::delta::{BodyPart, ToSpoke, VariantPart};
 use proto_model::{Digest, Identity, Object, Settings, Variables, Variant, annotations, bind, object};
@@ -61,7 +62,8 @@ impl ExpectedObject {
 #[derive(Debug, Default)]
 pub struct Bodies {
     bytes: BTreeMap<Digest, Arc<[u8]>>,
-    pub facts: InMemoryFacts,
+    /// For the operators and the invariants. Each leader has its own.
+    cache: Cache,
     expected: RefCell<BTreeMap<(Digest, Digest), Arc<Expected>>>,
     packed: RefCell<Packed>,
     /// The last render of each bundle, by name and by whether it is for tier `b`.
@@ -70,6 +72,14 @@ pub struct Bodies {
 
 /// Compressed bodies, by digest and compression base.
 type Packed = BTreeMap<(Digest, Option<Digest>), Arc<[u8]>>;
+
+impl hub_delivery::Bodies for Bodies {
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bytes.get(digest).cloned()
+    }
+}
+
+impl Facts for Bodies {}
 
 impl Bodies {
     /// Renders a bundle, stores the variant and returns its digest.
@@ -91,12 +101,10 @@ impl Bodies {
         if self.bytes.contains_key(&digest) {
             return digest;
         }
-        let meta = VariantMeta::of(&variant.settings, &objects);
+
         self.bytes.insert(digest, variant.encode().into());
         self.bytes.extend(objects.into_iter().map(|object| (object.digest, object.body)));
-        if let Ok(meta) = meta {
-            self.facts.add_variant(digest, meta);
-        }
+
         digest
     }
 
@@ -112,32 +120,24 @@ impl Bodies {
         let digest = variant.digest();
         self.bytes.insert(digest, variant.encode().into());
         self.bytes.extend(objects.into_iter().map(|object| (object.digest, object.body)));
-        self.facts.add_variant(digest, meta.clone());
+
         Some(Rendering { variant: digest, meta: Arc::new(meta) })
     }
 
-    pub(crate) fn add_checked(&mut self, checked: &VariantWithChecks) {
-        let objects = self.facts.variant(&checked.rendered).map(|meta| meta.objects.clone()).unwrap_or_default();
-        let digest = checked.variant.digest();
-        self.bytes.insert(digest, checked.variant.encode().into());
-        self.facts.add_variant(digest, VariantMeta::new(&checked.variant.settings, objects));
-    }
-
-    pub(crate) fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
-        self.bytes.get(digest).cloned()
-    }
-
-    pub(crate) fn add_variables(&mut self, variables: Variables) -> Digest {
-        let digest = variables.digest();
-        self.bytes.entry(digest).or_insert_with(|| variables.encode().into());
-        self.facts.add_variables(digest, Arc::new(variables));
+    pub(crate) fn add(&mut self, body: Vec<u8>) -> Digest {
+        let digest = Digest::of(&body);
+        self.bytes.entry(digest).or_insert_with(|| body.into());
         digest
+    }
+
+    pub(crate) fn library(&self) -> Library<'_> {
+        Library { bodies: self, cache: &self.cache }
     }
 
     /// The objects that a pair should produce, or `None` if a body is missing.
     #[must_use]
     pub fn of_pair(&self, pair: &Pair) -> Option<Arc<Expected>> {
-        let variables = Variables::decode(self.bytes.get(&pair.variables)?).ok()?;
+        let variables = self.library().variables(&pair.variables)?;
         self.expected(&pair.variant, &variables)
     }
 

@@ -41,28 +41,18 @@ pub enum Bug {
     EpochKept,
     /// A restored hub assumes that clusters still hold what the backup recorded.
     RecountSkipped,
-    /// An entry lost with its leader is committed later, regardless of its parent revision.
-    LateEntry,
     /// Relayed reports are attributed to the current session.
     SessionIgnored,
     /// The leader's clock runs four times too fast.
     ClockTooFast,
-    /// All clusters that are not at their goal move as soon as one may.
-    SlotsIgnored,
-    /// A rollout continues after exceeding its failure budget.
-    BudgetIgnored,
     /// The leader treats closed windows as open, and open windows as closed.
     WindowsInverted,
     /// The planner ignores freezes.
     FreezeIgnored,
-    /// A spoke that connects during a freeze gets the assignments that it has missed.
-    ParkedSent,
     /// A spoke receives no watch events once the hub is gone.
     NoWatchWithoutHub,
     /// A head is published as complete although one of its bundles failed to render.
     RenderGapHidden,
-    /// Bundles do not record which objects were transferred to them.
-    TransfersForgotten,
 }
 
 impl Bug {
@@ -86,16 +76,11 @@ impl Bug {
         Self::KeepIgnored,
         Self::EpochKept,
         Self::RecountSkipped,
-        Self::LateEntry,
         Self::SessionIgnored,
         Self::ClockTooFast,
-        Self::SlotsIgnored,
-        Self::BudgetIgnored,
         Self::WindowsInverted,
         Self::FreezeIgnored,
-        Self::ParkedSent,
         Self::NoWatchWithoutHub,
         Self::RenderGapHidden,
-        Self::TransfersForgotten,
     ];
 }

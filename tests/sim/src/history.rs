@@ -18,8 +18,7 @@ pub struct Root {
     pub fence: Fence,
     /// The digest over the entries that the hub assigned.
     pub root: Digest,
-    /// The digests of those entries.
-    pub assigned: BTreeMap<String, Digest>,
+
     /// The entries in effect.
     pub entries: BTreeMap<String, Entry>,
     pub trials: BTreeMap<String, Trial>,
@@ -62,15 +61,7 @@ impl History {
             let root = assign::root(&assigned);
             let Ledger { fence, entries, trials, hub_suspensions: suspensions, suspensions: suspensions_here, .. } =
                 ledger;
-            self.roots.push(Root {
-                fence,
-                root,
-                assigned,
-                entries,
-                trials,
-                suspensions,
-                local_suspensions: suspensions_here,
-            });
+            self.roots.push(Root { fence, root, entries, trials, suspensions, local_suspensions: suspensions_here });
         }
         Ok(())
     }
@@ -103,12 +94,6 @@ impl History {
     #[must_use]
     pub fn last(&self) -> Option<&Root> {
         self.roots.last()
-    }
-
-    /// Whether the durable ledger has exactly this entry, so that sending it again changes nothing but lost content.
-    #[must_use]
-    pub fn has_entry(&self, bundle: &str, entry: &Entry) -> bool {
-        self.last().is_some_and(|root| root.assigned.get(bundle) == Some(&entry.digest()))
     }
 
     /// Whether any root that the spoke may act on gives a bundle this identity with this content.

@@ -24,6 +24,12 @@ pub struct Outcome {
     pub trace: String,
 }
 
+impl Outcome {
+    pub(crate) fn of(world: &World) -> Self {
+        Self { violation: world.violation().cloned(), counts: world.counts().clone(), trace: world.trace() }
+    }
+}
+
 /// How long faults are injected.
 const FAULT_MILLIS: u64 = 45_000;
 /// The time allowed for settling: several maximum retry delays, plus the pause before a contested field is corrected
@@ -41,7 +47,7 @@ const POLL_MILLIS: u64 = 2_000;
 pub fn run(settings: Settings) -> Outcome {
     let mut world = World::new(settings.seed, settings.bug, settings.is_traced);
     drive(&mut world);
-    Outcome { violation: world.violation().cloned(), counts: world.counts().clone(), trace: world.trace() }
+    Outcome::of(&world)
 }
 
 /// Like [`run`], with all bundles in one pipeline. `observer` sees every step, in addition to the invariants.
@@ -50,7 +56,7 @@ pub fn run_with_stages(settings: Settings, observer: Option<Box<dyn crate::invar
     world.add_stages();
     world.invariants.extend(observer);
     drive(&mut world);
-    Outcome { violation: world.violation().cloned(), counts: world.counts().clone(), trace: world.trace() }
+    Outcome::of(&world)
 }
 
 /// Like [`run`], with `revertIfCutOff` in every policy, commits that cut sites off, and long hub outages.
@@ -93,8 +99,8 @@ fn drive(world: &mut World) {
             return;
         }
     }
-    // Wait for deferred writes, such as inventory updates.
-    world.run_until(world.now_millis() + 30_000);
+    // Wait for deferred writes, such as inventory updates, and for the last soaks.
+    world.run_until(world.now_millis() + 70_000);
     world.set_quiet(true);
     world.run_until(world.now_millis() + QUIET_MILLIS);
     world.set_quiet(false);

@@ -1,8 +1,9 @@
 //! Runs `revertIfCutOff` under random faults, and through scripted cut-offs, restarts and hub outages.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use hub_core::state::rollout::State;
+use hub_delivery::facts::Status;
 use hub_desired::source::catalog::spec::OnFailure;
+use hub_releases::facts::Standing;
 use tests_sim::invariants::reverts::Reverts;
 use tests_sim::invariants::{Context, Invariant, Occurrence, liveness};
 use tests_sim::{Rng, Settings, Sweep, World, run_with_cut_offs};
@@ -103,13 +104,15 @@ fn canary_undoes_a_cut_off_through_restarts_and_stops_the_wave() {
         }
         pass(&mut world, 300_000);
         assert_eq!((content(&world), reverted_sites(&world)), ((before, 1), 1), "seed {seed}");
-        let bundle = &world.fleet().unwrap().bundles()[BUNDLE];
-        let rollout = bundle.rollout.as_ref().unwrap();
-        let is_stopped = match seed % 2 {
-            0 => matches!(rollout.state, State::Failed(_)) && bundle.reports.reverted().0.len() == 1,
-            _ => bundle.assignments.unrestored().is_empty() && bundle.reports.verdicts().with_kept_objects.0.len() == 1,
+        let fleet = world.fleet().unwrap();
+        let bundle = fleet.bundle(BUNDLE).unwrap();
+        let newest = fleet.delivery().rules.applications[bundle.spec.home.unwrap().app].releases.last().unwrap();
+        let (standing, status) = if seed % 2 == 0 {
+            (Standing::Failed, Status::CutOff)
+        } else {
+            (Standing::RolledBack, Status::KeptObjects)
         };
-        assert!(is_stopped, "seed {seed}: {rollout:?}");
+        assert_eq!((newest.marks.stages[0].standing, bundle.with_status(status).len()), (standing, 1), "seed {seed}");
     }
 }
 

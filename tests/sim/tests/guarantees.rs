@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tests_sim::guarantees::Guarantee;
 use tests_sim::guarantees::command::Verb;
 use tests_sim::guarantees::event::Event;
 use tests_sim::guarantees::git::{App, Env, Quality};
@@ -13,23 +12,6 @@ use tests_sim::team::{Action, Edit, Month, Place, Play, Played, report, shrink};
 
 fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
-}
-
-#[cfg(debug_assertions)]
-fn switch_off_row() -> bool {
-    use hub_core::planner::decision::{Reason, testing};
-
-    let Ok(name) = std::env::var("DROVER_SIM_WITHOUT") else { return false };
-    let row = Reason::ALL.iter().map(|(reason, _)| *reason).find(|reason| format!("{reason:?}") == name);
-    assert!(row.is_some(), "the decision table has no row {name}");
-    testing::SWITCHED_OFF.set(row);
-    true
-}
-
-#[cfg(not(debug_assertions))]
-fn switch_off_row() -> bool {
-    assert!(std::env::var_os("DROVER_SIM_WITHOUT").is_none(), "DROVER_SIM_WITHOUT needs debug assertions");
-    false
 }
 
 fn print_shrunk(seed: u64, rule: &str) {
@@ -41,47 +23,25 @@ fn print_shrunk(seed: u64, rule: &str) {
 }
 
 /// `DROVER_SIM_FIRST` and `DROVER_SIM_SEEDS` choose the seeds, or `DROVER_SIM_SEED` a single one. `DROVER_SIM_SHRINK`
-/// is the number of histories to print for each broken rule. `DROVER_SIM_WITHOUT` names a row of the decision table to
-/// switch off; the sweep then ends with the first month that notices.
+/// is the number of histories to print for each broken rule.
 #[test]
 fn generated_months_keep_the_guarantees() {
     let only = env_number("DROVER_SIM_SEED");
     let first = only.or(env_number("DROVER_SIM_FIRST")).unwrap_or(0);
     let default_count = tests_sweep::sample_or_whole(2, tests_sweep::quick_or_full(20, 60));
     let count = only.map(|_| 1).or(env_number("DROVER_SIM_SEEDS")).unwrap_or(default_count);
-    let mut by_guarantee: BTreeMap<Guarantee, u64> = BTreeMap::new();
     let mut by_rule: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-    let mut any_breach: BTreeMap<&str, u64> = BTreeMap::new();
-
-    let mut extra_commands = 0;
-    let lacks_row = switch_off_row();
     for seed in first..first + count {
-        if lacks_row && !by_rule.is_empty() {
-            break;
-        }
         let month = Month::generate(seed);
-        let Played { breaches, extra_commands: needed, .. } = month.play();
-        extra_commands += needed;
-        for guarantee in Guarantee::ALL {
-            let is_broken = breaches.iter().any(|breach| breach.guarantee == Some(guarantee));
-            *by_guarantee.entry(guarantee).or_default() += u64::from(is_broken);
-        }
         // Later breaches often follow from the first.
-        if let Some(breach) = breaches.first() {
+        if let Some(breach) = month.play().breaches.first() {
             println!("seed {seed}: {}: {}", breach.rule, breach.message);
-            let mut line = serde_json::to_value(&month).unwrap();
-            line["fails"] = breach.rule.into();
-            println!("add this line to tests/sim/tests/saved-months.jsonl:\n{line}");
+            println!(
+                "add this line to tests/sim/tests/saved-months.jsonl:\n{}",
+                serde_json::to_string(&month).unwrap()
+            );
             by_rule.entry(breach.rule).or_default().push(seed);
         }
-        breaches.iter().for_each(|breach| *any_breach.entry(breach.rule).or_default() += 1);
-    }
-    for (guarantee, histories) in by_guarantee {
-        println!("guarantee {} ({guarantee:?}): violated in {histories} of {count} histories", guarantee as u8);
-    }
-    println!("commands beyond approvals and people's own decisions: {extra_commands} in {count} histories");
-    for (rule, histories) in any_breach {
-        println!("rule {rule}: broken in {histories} histories, first in {}", by_rule.get(rule).map_or(0, Vec::len));
     }
     for (rule, seeds) in &by_rule {
         seeds
@@ -132,7 +92,8 @@ fn a_fix_of_the_dependent_alone_needs_no_command() {
         let setup = Setup { web: layout, db: Some(layout), dependency, rolls_back, ..Setup::default() };
         let actions = vec![Action::Commit(Edit::ReleaseBoth(Quality::Bad, Quality::Good)), Action::Settle];
         let played = Month { setup, actions }.play();
-        assert_eq!((played.breaches, played.extra_commands), (Vec::new(), 0), "{setup:?}");
+        assert_eq!(played.breaches, [], "{setup:?}");
+        assert!(played.records.iter().all(|record| !matches!(record.event, Event::Answered(_))), "{setup:?}");
     }
 }
 
@@ -266,25 +227,4 @@ fn shrinking_keeps_only_the_actions_that_matter() {
     month.actions.insert(2, needed[0]);
     month.actions.push(needed[1]);
     assert_eq!(shrink(month, |month| needed.iter().all(|action| month.actions.contains(action))).actions, needed);
-}
-
-#[test]
-#[cfg(debug_assertions)]
-fn checker_notices_a_release_that_goes_on_after_its_proof_has_lapsed() {
-    use hub_core::planner::decision::{Reason, testing};
-
-    let release = Action::Commit(Edit::ReleaseAll);
-    let approve = Action::Steer(App::Web, Env::Prod, Verb::APPROVE);
-    for (failure, row, rule) in [
-        (Action::CrashWorkload("stg"), Reason::LapsedProof, "lapsed-proof"),
-        (Action::SlowWorkload("store1"), Reason::LapsedGate, "lapsed-gate"),
-    ] {
-        let setup = Setup { approves_rest: true, has_metric_gates: true, rolls_back: true, ..Setup::default() };
-        let actions = vec![release, Action::Settle, failure, Action::WaitSecs(15), approve, Action::Settle, release];
-        let month = Month { setup, actions };
-        testing::SWITCHED_OFF.set(None);
-        assert_eq!(month.play().breaches, []);
-        testing::SWITCHED_OFF.set(Some(row));
-        assert!(month.play().breaches.iter().any(|breach| breach.rule == rule), "{rule}");
-    }
 }

@@ -4,8 +4,6 @@ mod cut_offs;
 mod guarantees;
 mod histories;
 mod liveness;
-mod planner;
 mod planted;
 mod promotion;
-mod recording;
 mod sim;

@@ -35,11 +35,6 @@ fn freeze_ignored() {
 }
 
 #[test]
-fn freeze_ignored_on_reconnect() {
-    assert_detected(tests_sim::FIRST_FREEZE_SEED, Bug::ParkedSent, "frozen");
-}
-
-#[test]
 fn fence_skipped() {
     assert_detected(55, Bug::FenceSkipped, "ledger_first");
 }
@@ -130,33 +125,18 @@ fn recount_skipped() {
 }
 
 #[test]
-fn late_entry() {
-    assert_detected(971, Bug::LateEntry, "pacing");
-}
-
-#[test]
 fn session_ignored() {
     assert_detected(554, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
 fn clock_too_fast() {
-    assert_detected(5, Bug::ClockTooFast, "pacing");
-}
-
-#[test]
-fn slots_ignored() {
-    assert_detected(1, Bug::SlotsIgnored, "slots");
-}
-
-#[test]
-fn budget_ignored() {
-    assert_detected(51, Bug::BudgetIgnored, "budget");
+    assert_detected(5, Bug::ClockTooFast, "gates");
 }
 
 #[test]
 fn windows_inverted() {
-    assert_detected(0, Bug::WindowsInverted, "windows");
+    assert_detected(0, Bug::WindowsInverted, "gates");
 }
 
 #[test]
@@ -170,12 +150,7 @@ fn render_gap_hidden() {
 }
 
 #[test]
-fn transfers_forgotten() {
-    assert_detected(1239, Bug::TransfersForgotten, "guard");
-}
-
-#[test]
 fn every_bug_has_its_test() {
     // Update this count after adding a test for the new bug.
-    assert_eq!(Bug::ALL.len(), 30);
+    assert_eq!(Bug::ALL.len(), 25);
 }

@@ -26,7 +26,7 @@ fn assert_production_advances(soaks: [u64; 3], releases_min: usize) {
         world.run_until(step * 600_000);
         assert_eq!(world.violation(), None);
         let fleet = world.fleet().unwrap();
-        let commit = |name: &str| fleet.delivery().assigned_commit(&fleet.bundles()[name], 0).map(str::to_owned);
+        let commit = |name: &str| fleet.delivery().assigned_commit(fleet.bundle(name).unwrap(), 0).map(str::to_owned);
         assert!(soaks[0] > 0 || commit("main/b0") == Some(head), "dev missed commit {step}");
         releases.extend(commit("main/b2"));
         assert!(step > 6 || soaks[..2] == [0, 0] || releases.is_empty(), "promoted during the soak");

@@ -1,9 +1,9 @@
 //! Runs the simulation for a range of seeds, or replays one seed with a trace.
-#![allow(clippy::panic, clippy::print_stdout, reason = "a test fails by panicking and says why")]
+#![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "a test fails by panicking and says why")]
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tests_sim::{Bug, Counts, SavedSeed, Settings, Sweep, run};
+use tests_sim::{Bug, Counts, Settings, Sweep, run};
 use tests_sweep::{quick_or_full, sample_or_whole};
 
 const SEEDS: u64 = 200;
@@ -13,8 +13,8 @@ fn env_number(name: &str) -> Option<u64> {
 }
 
 /// Runs a seed again with tracing, and panics with the trace.
-fn fail(seed: u64, bug: Option<Bug>) -> ! {
-    let outcome = run(Settings { seed, bug, is_traced: true });
+fn fail(sweep: Sweep, seed: u64, bug: Option<Bug>) -> ! {
+    let outcome = sweep.run(Settings { seed, bug, is_traced: true });
     let violation = outcome.violation.map_or_else(|| "no violation".to_owned(), |violation| violation.to_string());
     panic!(
         "{}\nseed {seed}: {violation}\nreplay it with\n  \
@@ -60,7 +60,7 @@ fn many_seeds() {
         println!("{report}");
     }
     if let Some((seed, _)) = failed.iter().min() {
-        fail(*seed, None);
+        fail(Sweep::Faults, *seed, None);
     }
     println!("{counts}");
     // A small number of seeds does not cover every kind.
@@ -72,61 +72,30 @@ fn many_seeds() {
 #[test]
 fn seeds_with_freezes() {
     let count = env_number("DROVER_SIM_SEEDS").unwrap_or(sample_or_whole(2, quick_or_full(20, SEEDS)));
-    let seeds = tests_sim::FIRST_FREEZE_SEED..tests_sim::FIRST_FREEZE_SEED + count;
+    let first = tests_sim::FIRST_FREEZE_SEED + env_number("DROVER_SIM_FIRST").unwrap_or(0);
+    let seeds = first..first + count;
     let check = |seed| {
         let violation = run(Settings { seed, bug: None, is_traced: false }).violation?;
         Some(Sweep::Faults.report(seed, &violation))
     };
-    let reports: Vec<String> = seeds.filter(|seed| !is_known_fault(*seed)).filter_map(check).collect();
+    let reports: Vec<String> = seeds.filter_map(check).collect();
     assert!(reports.is_empty(), "{}", reports.join("\n"));
 }
 
-/// The test of such a seed in `saved` checks that it breaks only the invariant that its line names.
-fn is_known_fault(seed: u64) -> bool {
-    let mut saved = include_str!("saved-seeds.jsonl").lines().flat_map(serde_json::from_str::<SavedSeed>);
-    saved.any(|one| matches!(one.sweep, Sweep::Faults) && one.seed == seed && one.fails.is_some())
-}
-
-/// In the first seed, an earlier delta arrives late. In the others, the spoke loses the bundle's content.
-#[test]
-fn spoke_returns_with_another_entry_for_a_parked_bundle() {
-    for seed in [20_000_036, 20_000_062, 20_000_065, 76_800_018, 76_800_137] {
-        let outcome = run(Settings { seed, bug: None, is_traced: false });
-        assert_eq!(outcome.violation.map(|violation| violation.to_string()), None, "seed {seed}");
-    }
-}
-
-#[test]
-fn cluster_behind_a_postponed_transfer_shows_a_hold() {
-    for seed in [20_000_078, 82_000_022, 82_000_778] {
-        let outcome = run(Settings { seed, bug: None, is_traced: false });
-        assert_eq!(outcome.violation.map(|violation| violation.to_string()), None, "seed {seed}");
-    }
-}
-
-#[test]
-fn rollback_replans_the_bundle_that_it_takes_objects_from() {
-    let outcome = run(Settings { seed: 20_000_059, bug: None, is_traced: false });
-    assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);
-}
-
-#[test]
-fn joining_cluster_does_not_get_the_variant_of_a_relabelled_peer() {
-    let outcome = run(Settings { seed: 15_000_629, bug: None, is_traced: false });
-    assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);
-}
-
 /// Replays one seed with a trace: `DROVER_SIM_SEED=7 cargo test --test sim replay`.
-/// `DROVER_SIM_BUG` plants a bug by name, and `DROVER_SIM_LINES` sets the number of trace lines kept.
+/// `DROVER_SIM_SWEEP` can be `stages` or `cutOffs`. `DROVER_SIM_BUG` plants a bug by name, and `DROVER_SIM_LINES` sets the number of trace lines kept.
 #[test]
 fn replay() {
     let seed = env_number("DROVER_SIM_SEED").unwrap_or(1);
     let planted = std::env::var("DROVER_SIM_BUG").ok();
     let bug = planted.and_then(|name| Bug::ALL.iter().copied().find(|bug| format!("{bug:?}") == name));
-    let first = run(Settings { seed, bug, is_traced: true });
+    let sweep = std::env::var("DROVER_SIM_SWEEP")
+        .map_or(Ok(Sweep::Faults), |name| serde_json::from_value(name.into()))
+        .unwrap();
+    let first = sweep.run(Settings { seed, bug, is_traced: true });
     if first.violation.is_some() {
-        fail(seed, bug);
+        fail(sweep, seed, bug);
     }
-    let again = run(Settings { seed, bug, is_traced: true });
+    let again = sweep.run(Settings { seed, bug, is_traced: true });
     assert_eq!(first.trace, again.trace, "the same seed must produce the same trace");
 }

@@ -79,8 +79,8 @@ pub struct Exchange {
     pub answer: Result<String, String>,
     /// Whether a view had just suggested the command.
     pub is_suggested: bool,
-    /// The rollout that the command acted on. For a command that starts a rollout, the new one.
-    pub rollout: Option<RolloutRow>,
+    /// The commit of the release that it acted on, if that is known.
+    pub commit: Option<usize>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -94,18 +94,8 @@ pub struct Views {
     pub others: Vec<String>,
     /// The deployments as `ListBundleDeployments` and `Watch` give them.
     pub listed: Vec<DeploymentRow>,
-    /// The newest event of each bundle that a receiver would get now.
-    pub notifications: Vec<Notification>,
     /// Whether the commit status of the head would be a success; `None` while the hub sends none.
     pub is_commit_green: Option<bool>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Notification {
-    pub bundle: String,
-    /// Such as `AwaitingApproval`.
-    pub event: String,
-    pub text: String,
 }
 
 /// A row of `drover status`, with the hold that `drover explain` shows.
@@ -117,8 +107,7 @@ pub struct DeploymentRow {
     /// The hold's name in JSON output.
     pub hold: Option<&'static str>,
     pub severity: String,
-    /// The cause in its headline.
-    pub cause: String,
+
     pub message: String,
 }
 
@@ -133,12 +122,6 @@ pub struct RolloutRow {
     pub state: &'static str,
     pub message: String,
     pub is_rollback: bool,
-    pub cause: String,
-    /// The healthy clusters in the list, and summed over the waves of a running rollout.
-    pub healthy: u64,
-    pub healthy_in_waves: Option<u64>,
-
-    pub not_rolled_back: Vec<String>,
     /// The messages about single clusters.
     pub problems: Vec<String>,
 }

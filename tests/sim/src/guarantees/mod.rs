@@ -1,128 +1,91 @@
-//! Checks a fleet's history against the six guarantees of `docs/guarantees.md`, from outside.
+//! Checks a fleet's history against the six guarantees of the release rules, from outside.
 //!
 //! The checker sees [`Event`]s: commits, commands and their answers, the output of the views, and the workloads in each
-//! cluster. It uses no code of the hub, so it cannot share the planner's assumptions.
+//! cluster. It uses no code of the hub, so it can judge real processes too.
 //!
 //! A workload shows its revision, but not its commit, and several commits can give a cluster the same revision. A rule
 //! therefore objects only if no such commit satisfies it.
 
-mod attention;
 pub mod event;
+mod evidence;
 mod gates;
-mod holds;
-mod isolation;
-mod lapse;
-mod linked;
 mod past;
-mod proof;
-mod rollback;
+mod progress;
+mod stops;
 #[cfg(test)]
 mod tests;
-mod views;
-mod withdrawn;
-
-pub use tests_months::{command, git, setup};
-
-use std::collections::BTreeSet;
+mod way_back;
 
 use event::{Event, Record};
-use past::{LATENCY_MILLIS, Past};
+use past::{Delivery, Past};
 use setup::Setup;
+pub use tests_months::{command, git, setup};
 
-use crate::exemptions::Exemption;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Guarantee {
-    Gates = 1,
-    Proof,
-    Rollback,
-    Withdrawn,
-    Isolation,
-    Views,
-}
-
-impl Guarantee {
-    pub const ALL: [Self; 6] =
-        [Self::Gates, Self::Proof, Self::Rollback, Self::Withdrawn, Self::Isolation, Self::Views];
-
-    fn rules(self) -> &'static [Rule] {
-        match self {
-            Self::Gates => gates::RULES,
-            Self::Proof => proof::RULES,
-            Self::Rollback => rollback::RULES,
-            Self::Withdrawn => withdrawn::RULES,
-            Self::Isolation => isolation::RULES,
-            Self::Views => views::RULES,
-        }
-    }
-}
+/// By the number of the guarantee.
+const RULES: [(u8, &str, Rule); 19] = [
+    (1, "approval", Rule::Delivery(gates::approval)),
+    (1, "freeze", Rule::Delivery(gates::freeze)),
+    (1, "permitted-policy", Rule::Delivery(gates::permitted_policy)),
+    (1, "dependency", Rule::Delivery(gates::dependency)),
+    (1, "own-values", Rule::Delivery(gates::own_values)),
+    (2, "soak", Rule::Delivery(evidence::earlier_waves_have_soaked)),
+    (2, "untried", Rule::Delivery(evidence::untried_tag_goes_to_one_cluster)),
+    (3, "harm", Rule::Delivery(evidence::harm_does_not_spread)),
+    (4, "stopped", Rule::Delivery(stops::stopped_change_stays_out)),
+    (4, "reverted", Rule::Delivery(stops::reverted_change_stays_out)),
+    (4, "force-pushed", Rule::Delivery(stops::removed_commit_stays_out)),
+    (5, "back-unasked", Rule::Delivery(way_back::goes_back_only_when_asked)),
+    (5, "deleted", Rule::Event(way_back::workload_stays)),
+    (5, "false-failure", Rule::Views(way_back::good_release_does_not_fail)),
+    (6, "true-hold", Rule::Views(progress::holds_are_true)),
+    (6, "same-row", Rule::Views(progress::views_agree)),
+    (6, "false-success", Rule::Views(progress::success_means_deployed)),
+    (6, "advice-refused", Rule::Event(progress::advice_is_accepted)),
+    (6, "convergence", Rule::Event(progress::advice_leads_to_git)),
+];
 
 /// An error describes the violation.
 type Verdict = Result<(), String>;
 
-/// A named part of a guarantee, by the kind of event that it judges.
+/// A part of a guarantee, by what it judges.
 enum Rule {
-    Delivery(&'static str, fn(&Past, &past::Delivery) -> Verdict),
-    /// Judged once all that the hub sent with it has arrived, because a spoke applies those assignments in any order.
-    Arrival(&'static str, fn(&Past, &past::Delivery) -> Verdict),
-    Answer(&'static str, fn(&Past, &event::Exchange) -> Verdict),
-    Views(&'static str, fn(&Past, &event::Views) -> Verdict),
-    End(&'static str, fn(&Past) -> Verdict),
+    Delivery(fn(&Past, &Delivery) -> Verdict),
+    Views(fn(&Past, &event::Views) -> Verdict),
+    Event(fn(&Past, &Event) -> Verdict),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breach {
     /// `None` for an invariant.
-    pub guarantee: Option<Guarantee>,
+    pub guarantee: Option<u8>,
     pub rule: &'static str,
     pub message: String,
     /// The index of the offending record.
     pub record: usize,
 }
 
-#[derive(Debug)]
-pub struct Judgement {
-    /// The first breach of each rule, oldest first.
-    pub breaches: Vec<Breach>,
-    /// Those without which there would be more.
-    pub exemptions: BTreeSet<Exemption>,
-    /// The commands that the month needed in the end, beyond approvals and people's own decisions.
-    pub extra_commands: usize,
-}
-
+/// The first breach of each rule, oldest first.
 #[must_use]
-pub fn check(setup: Setup, records: &[Record]) -> Judgement {
+pub fn check(setup: Setup, records: &[Record]) -> Vec<Breach> {
     let mut past = Past::new(setup);
     let mut breaches: Vec<Breach> = Vec::new();
-    let mut arriving: Vec<past::Delivery> = Vec::new();
     for (index, record) in records.iter().enumerate() {
         past.now = record.at_millis;
         let delivery = past.delivery(&record.event);
-        let arrived = Vec::from_iter(arriving.extract_if(.., |earlier| earlier.from + LATENCY_MILLIS < past.now));
-        arriving.extend(delivery.clone());
-        for guarantee in Guarantee::ALL {
-            let mut note = |rule: &'static str, judge: &dyn Fn() -> Verdict| {
-                if let Err(message) = past.exemptions.judge(judge)
-                    && breaches.iter().all(|breach| breach.rule != rule)
-                {
-                    breaches.push(Breach { guarantee: Some(guarantee), rule, message, record: index });
-                }
+        for (guarantee, name, rule) in RULES {
+            let verdict = match (rule, &record.event, &delivery) {
+                (Rule::Delivery(judge), _, Some(delivery)) => judge(&past, delivery),
+                (Rule::Views(judge), Event::Viewed(views), _) => judge(&past, views),
+                (Rule::Event(judge), event, _) => judge(&past, event),
+                _ => continue,
             };
-            for rule in guarantee.rules() {
-                match (rule, &record.event, &delivery) {
-                    (Rule::Delivery(name, judge), _, Some(delivery)) => note(name, &|| judge(&past, delivery)),
-                    (Rule::Arrival(name, judge), ..) => {
-                        note(name, &|| arrived.iter().try_for_each(|one| judge(&past, one)))
-                    }
-                    (Rule::Answer(name, judge), Event::Answered(exchange), _) => note(name, &|| judge(&past, exchange)),
-                    (Rule::Views(name, judge), Event::Viewed(views), _) => note(name, &|| judge(&past, views)),
-                    (Rule::End(name, judge), Event::Ended, _) => note(name, &|| judge(&past)),
-                    _ => {}
-                }
+            if let Err(message) = verdict
+                && breaches.iter().all(|breach| breach.rule != name)
+            {
+                breaches.push(Breach { guarantee: Some(guarantee), rule: name, message, record: index });
             }
         }
         past.add(&record.event, delivery);
     }
-    let exemptions = past.exemptions.needed();
-    Judgement { breaches, exemptions, extra_commands: attention::extra_commands(&past).count() }
+    breaches
 }

@@ -7,11 +7,10 @@ use std::fmt;
 use std::ops::Deref;
 use std::rc::Rc;
 
+use super::Verdict;
 use super::command::Verb;
-use super::event::{RolloutRow, Views};
 use super::git::{App, Cluster, Commit, Labels, Quality, Revision, Scope, Tree};
-use super::setup::{Bundle, DEADLINE_MILLIS, SOAK_MILLIS, Setup};
-use crate::exemptions::{Exemption, Exemptions};
+use super::setup::{Bundle, Setup};
 
 /// The longest time from the hub's decision to the change in a reachable cluster.
 pub(super) const LATENCY_MILLIS: u64 = 2_000;
@@ -29,12 +28,6 @@ pub(super) struct Past {
     pub(super) runs: Vec<Run>,
     pub(super) orders: Vec<Order>,
     pub(super) periods: Vec<Period>,
-    pub(super) restores: Vec<Restore>,
-    pub(super) pulls: Vec<(Cluster, App, Revision)>,
-    pub(super) exemptions: Exemptions,
-    /// When the team had removed all obstacles, and fixed Git.
-    pub(super) repaired_at: u64,
-    readings: Vec<Reading>,
     backed_up_at: u64,
 }
 
@@ -59,11 +52,6 @@ pub(super) struct Run {
     pub(super) revision: Revision,
     pub(super) from: u64,
     pub(super) until: u64,
-
-    /// If the cluster went back to this revision, the first commit of the one that it left.
-    pub(super) undoes: Option<usize>,
-    /// Whether the spoke went back by itself, because it could not reach the hub.
-    pub(super) is_site_revert: bool,
 }
 
 impl Run {
@@ -71,7 +59,7 @@ impl Run {
         self.revision.is_healthy_in(self.cluster)
     }
 
-    /// Whether a rollout must take it for a failure.
+    /// Whether the hub may take it for a failure.
     pub(super) fn fails(&self) -> bool {
         !self.is_healthy() || self.revision.has(Quality::Slow) || self.revision.has(Quality::BreaksWeb)
     }
@@ -86,20 +74,15 @@ pub(super) struct Delivery {
     pub(super) store_id: Option<String>,
     /// Whether the cluster has never run this revision.
     pub(super) is_new: bool,
-    /// The earliest time at which the hub may have sent it. A spoke can keep an assignment waiting.
+    /// Whether a rollback, or a site that undoes an update, can explain it.
+    pub(super) may_be_return: bool,
+    /// The earliest time at which the hub may have decided it. A cluster that is away applies it later.
     pub(super) sent_after: u64,
 }
 
 impl Delivery {
-    /// Whether a cluster applies the first release of a bundle because it has just stopped observing.
-    pub(super) fn is_first_observed(&self, past: &Past) -> bool {
-        let is_first = self.has_just_stopped_observing(past) && past.is_in_first_rollout(self.bundle);
-        past.exempts(Exemption::ObserverGetsFirstRelease, is_first)
-    }
-
-    pub(super) fn has_just_stopped_observing(&self, past: &Past) -> bool {
-        self.previous.is_none()
-            && past.was(Condition::Observing(self.cluster), past.now.saturating_sub(2 * LATENCY_MILLIS))
+    pub(super) fn is_update(&self) -> bool {
+        self.is_new && !self.may_be_return
     }
 }
 
@@ -123,9 +106,7 @@ pub(super) struct Order {
     pub(super) bundle: Bundle,
     pub(super) verb: Verb,
     pub(super) operator: u64,
-    pub(super) is_suggested: bool,
-    pub(super) answer: String,
-    pub(super) rollout: RolloutRow,
+    pub(super) commit: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,26 +115,19 @@ pub(super) enum Condition {
     Suspended(Cluster),
     SuspendedOnSite(Cluster),
     WorkloadPaused(Cluster),
-    /// Lasts only a moment.
-    Crashed(Cluster),
-    /// Likewise.
-    Slowed(Cluster),
     Undeclared(Cluster),
-    /// Lasts only a moment, like `Relabelled`.
-    Joined(Cluster),
-    Relabelled(Cluster),
+    Observing(Cluster),
     Frozen(Scope),
     FrozenInGit(Scope),
     PoliciesForbidden,
     MetricsDown,
-    /// Lasts only a moment.
-    RenderingChanged,
-    Observing(Cluster),
-    AllAtOnce,
-    /// With the number at the end of the name, because each name of a renamed bundle has its own pin.
-    Pinned(Bundle, Option<u32>),
     /// From a restore until `drover hub resume`.
     HubPaused,
+    /// A workload has crashed or slowed down by itself. This and the following ones last only a moment.
+    Broken(Cluster),
+    Joined(Cluster),
+    Relabelled(Cluster),
+    RenderingChanged,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -163,28 +137,7 @@ pub(super) struct Period {
     pub(super) until: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Restore {
-    pub(super) backed_up_at: u64,
-    pub(super) at: u64,
-}
-
-struct Reading {
-    at: u64,
-    views: Rc<Views>,
-}
-
-/// A rollout as the views showed it at some time.
-pub(super) struct Shown<'a> {
-    pub(super) at: u64,
-    pub(super) rollout: &'a RolloutRow,
-}
-
 impl Past {
-    pub(super) fn exempts(&self, exemption: Exemption, condition: bool) -> bool {
-        self.exemptions.applies(exemption, condition)
-    }
-
     pub(super) fn labels(&self, cluster: Cluster) -> Labels {
         self.head.tree.labels(cluster)
     }
@@ -194,16 +147,8 @@ impl Past {
         self.pushes.iter().skip(commit.number).map(|push| &push.tree)
     }
 
-    pub(super) fn members(&self, bundle: Bundle) -> impl Iterator<Item = Cluster> {
-        self.clusters.iter().copied().filter(move |cluster| bundle.targets(self.labels(cluster).env))
-    }
-
     pub(super) fn runs_in(&self, cluster: Cluster, app: App) -> impl DoubleEndedIterator<Item = &Run> {
         self.runs.iter().filter(move |run| run.cluster == cluster && run.bundle.app == app)
-    }
-
-    pub(super) fn runs_of(&self, bundle: Bundle) -> impl Iterator<Item = &Run> {
-        self.runs.iter().filter(move |run| run.bundle == bundle)
     }
 
     pub(super) fn current(&self, cluster: Cluster, app: App) -> Option<&Run> {
@@ -212,18 +157,16 @@ impl Past {
 
     /// When Pods got a run's revision. That is later than its start if the Deployment was paused.
     pub(super) fn tried_from(&self, run: &Run) -> u64 {
-        let mut pauses = self
-            .periods
-            .iter()
-            .filter(|period| period.condition == Condition::WorkloadPaused(run.cluster) && run.bundle.app == App::Web);
-        let pause = pauses.find(|pause| (pause.from..pause.until).contains(&run.from));
+        let is_pause = |period: &&Period| {
+            period.condition == Condition::WorkloadPaused(run.cluster)
+                && (period.from..period.until).contains(&run.from)
+        };
         let tags = |run: &Run| [run.revision.manifest, run.revision.variable];
         let has_other_pods = |pause: &&Period| {
-            self.runs_in(run.cluster, App::Web)
-                .rfind(|earlier| earlier.from < pause.from)
-                .is_none_or(|earlier| tags(earlier) != tags(run))
+            let earlier = self.runs_in(run.cluster, App::Web).rfind(|earlier| earlier.from < pause.from);
+            run.bundle.app == App::Web && earlier.is_none_or(|earlier| tags(earlier) != tags(run))
         };
-        pause.filter(has_other_pods).map_or(run.from, |pause| pause.until)
+        self.periods.iter().find(is_pause).filter(has_other_pods).map_or(run.from, |pause| pause.until)
     }
 
     pub(super) fn runs_head(&self, cluster: Cluster, app: App) -> bool {
@@ -235,25 +178,31 @@ impl Past {
         self.pushes.iter().filter(|push| self.explains(push, run))
     }
 
-    /// A cluster that came to its bundle after a commit gets that commit with its own values. A value is its own if
-    /// no older cluster of the bundle shares it.
+    /// A cluster that came to its bundle after a commit gets that commit with its later labels, and its own value.
     fn explains(&self, push: &Push, run: &Run) -> bool {
         let app = run.bundle.app;
         let asked = push.tree.revision(app, run.cluster);
-        if (Revision { variable: run.revision.variable, ..asked }) != run.revision {
-            return false;
-        }
         let is_target = |tree: &Tree| tree.targets(run.bundle).any(|target| target == run.cluster);
-        if self.trees_since(push).all(is_target) {
+        if self.trees_since(push).all(is_target) && !self.was(Condition::HubPaused, push.at) {
             return asked == run.revision;
         }
         self.trees_since(push).any(|later| {
-            let has_value = |cluster| later.revision(app, cluster).variable == run.revision.variable;
-            let is_peer = |peer| peer != run.cluster && later.labels(peer) == push.tree.labels(peer);
-            let is_shared = push.tree.targets(run.bundle).any(|peer| is_peer(peer) && has_value(peer));
-            push.tree.revision_with(app, run.cluster, later.labels(run.cluster)) == run.revision
-                || has_value(run.cluster) && !is_shared
+            let relabelled = push.tree.revision_with(app, run.cluster, later.labels(run.cluster));
+            let own = later.content(app).values.get(&Scope::Cluster(run.cluster));
+            relabelled == run.revision || own.is_some_and(|own| Revision { variable: *own, ..asked } == run.revision)
         })
+    }
+
+    /// Succeeds if any commit that explains the delivery passes. Otherwise it gives the objection to the newest.
+    pub(super) fn for_some_commit(&self, delivery: &Delivery, judge: impl Fn(&Push) -> Verdict) -> Verdict {
+        let mut objection = "which no commit asks for".to_owned();
+        for push in self.commits_of(delivery) {
+            match judge(push) {
+                Ok(()) => return Ok(()),
+                Err(reason) => objection = reason,
+            }
+        }
+        Err(format!("{delivery} {objection}"))
     }
 
     /// Whether a condition has held at any time since `from`.
@@ -265,194 +214,46 @@ impl Past {
         self.was(condition, self.now)
     }
 
-    pub(super) fn was_pinned(&self, bundle: Bundle, from: u64) -> bool {
-        self.periods.iter().any(|period| {
-            matches!(period.condition, Condition::Pinned(pinned, _) if pinned == bundle) && period.until >= from
-        })
+    /// Whether the hub has known the cluster with the same labels since `from`.
+    pub(super) fn is_established(&self, cluster: Cluster, from: u64) -> bool {
+        use Condition::{Joined, Observing, Relabelled, Undeclared};
+        [Undeclared, Joined, Relabelled, Observing].iter().all(|condition| !self.was(condition(cluster), from))
     }
 
-    /// Whether a bundle has had `waves: [{}]` since `from`.
-    pub(super) fn was_all_at_once(&self, bundle: Bundle, from: u64) -> bool {
-        bundle.stage.is_none() && self.was(Condition::AllAtOnce, from)
+    /// Whether an outage or a workload has kept the cluster from the hub since `from`.
+    pub(super) fn was_unreachable(&self, cluster: Cluster, from: u64) -> bool {
+        let cuts_off = |run: &Run| run.cluster == cluster && run.revision.cuts_off(cluster) && run.until >= from;
+        self.was(Condition::Offline(cluster), from) || self.runs.iter().any(cuts_off)
     }
 
-    /// Whether an operator has rolled back a bundle that this one has exchanged objects or shares a commit with, or that bundle may have failed.
-    pub(super) fn may_follow_rollback(&self, delivery: &Delivery) -> bool {
-        delivery.previous.is_some_and(|previous| self.may_have_followed(&previous, delivery))
-    }
-
-    pub(super) fn may_have_followed(&self, previous: &Run, run: &Run) -> bool {
-        let owner = |commit: &Commit| commit.tree.content(App::Web).has_config_map;
-        let Some(target) = self.commits_of(run).next() else { return false };
-        let left = self.commits_of(previous).next().map_or(0, |push| push.number);
-        let crosses_transfer =
-            self.pushes.iter().take(left + 1).skip(target.number).any(|push| owner(push) != owner(target));
-        crosses_transfer && self.may_have_gone_back(self.partner(run.bundle.app, run.cluster), previous.from)
-            || self.undoes_shared_commit(previous, run)
-    }
-
-    /// Whether no rollout has ended since the bundle got its name. A rename without `replaces` makes a new bundle.
-    pub(super) fn is_in_first_rollout(&self, bundle: Bundle) -> bool {
-        let tree = &self.head.tree;
-        let is_own = |name: &String| !tree.is_folder_renamed || *name == tree.name(bundle);
-        !self
-            .shown(bundle)
-            .any(|shown| is_own(&shown.rollout.bundle) && shown.rollout.state == "done" && !shown.rollout.is_rollback)
-    }
-
-    /// The bundle that an application exchanges its ConfigMap with in a cluster.
-    pub(super) fn partner(&self, app: App, cluster: Cluster) -> Bundle {
-        self.setup.bundle(if app == App::Web { App::Db } else { App::Web }, self.labels(cluster).env)
-    }
-
-    pub(super) fn may_have_gone_back(&self, bundle: Bundle, from: u64) -> bool {
-        self.was_pinned(bundle, from) || self.setup.rolls_back && self.had_failure(bundle, from)
-    }
-
-    /// Whether a cluster has been reachable, declared and unchanged since `from`.
-    pub(super) fn is_steady(&self, cluster: Cluster, from: u64) -> bool {
-        use Condition::{Joined, Observing, Offline, Relabelled, Suspended, SuspendedOnSite, Undeclared};
-        let disturbances = [Offline, Suspended, SuspendedOnSite, Undeclared, Joined, Relabelled, Observing];
-        disturbances.iter().all(|condition| !self.was(condition(cluster), from))
-    }
-
-    pub(super) fn has_relabelled_any(&self) -> bool {
-        self.periods.iter().any(|period| matches!(period.condition, Condition::Relabelled(_)))
-    }
-
-    /// The opposite of [`Self::is_steady`]. A disturbance that has been over for a while counts only by the exemption.
-    pub(super) fn was_absent(&self, exemption: Exemption, cluster: Cluster, from: u64) -> bool {
-        let just_now = self.now.saturating_sub(2 * LATENCY_MILLIS);
-        !self.is_steady(cluster, from.max(just_now)) || self.exempts(exemption, !self.is_steady(cluster, from))
-    }
-
-    /// Whether a workload kept the cluster from opening connections at a time, or just before.
-    pub(super) fn was_cut_off(&self, cluster: Cluster, at: u64) -> bool {
-        let mut runs = self.runs.iter().filter(|run| run.cluster == cluster && run.revision.cuts_off(cluster));
-        runs.any(|run| run.from <= at && run.until >= at.saturating_sub(LATENCY_MILLIS))
-    }
-
-    pub(super) fn had_freeze(&self, from: u64) -> bool {
-        self.freezes(from).next().is_some()
-    }
-
-    /// A cluster that loses its matching labels stays frozen.
-    pub(super) fn was_frozen(&self, cluster: Cluster, from: u64) -> bool {
-        let covers = |scope: Scope| self.pushes.iter().any(|push| scope.covers(cluster, push.tree.labels(cluster)));
-        self.freezes(from).any(covers)
-    }
-
-    /// The scopes of the freezes since `from`.
-    pub(super) fn freezes(&self, from: u64) -> impl Iterator<Item = Scope> {
-        self.periods.iter().filter(move |period| period.until >= from).filter_map(|period| match period.condition {
-            Condition::Frozen(scope) | Condition::FrozenInGit(scope) => Some(scope),
-            _ => None,
-        })
-    }
-
-    /// Whether a rollout of the bundle may have failed since `from`.
-    pub(super) fn had_failure(&self, bundle: Bundle, from: u64) -> bool {
-        // A failure of `db` fails no part of `web`, unless it is `web` that breaks.
-        let breaks_web = || self.runs.iter().any(|run| run.until >= from && run.revision.has(Quality::BreaksWeb));
-        // Without `dependsOn`, the hub cannot know why `web` fails.
-        let takes_web_down = |run: &Run| {
-            let is_declared = self.setup.is_linked() && self.setup.selects_dependency(self.labels(run.cluster));
-            run.bundle.app == App::Db
-                && run.until >= from
-                && !is_declared
-                && self.setup.web_needs_db
-                && !run.is_healthy()
+    /// Whether something that the hub may blame on the application has happened since `from`.
+    pub(super) fn had_fault(&self, app: App, from: u64) -> bool {
+        let is_fault = |run: &Run| match run.bundle.app {
+            own if self.are_released_together(own, app) => run.fails(),
+            App::Db => self.setup.takes_web_down(run.revision, run.cluster),
+            App::Web => false,
         };
-        self.had_own_failure(bundle, from)
-            || bundle.app == App::Web
-                && self.exempts(Exemption::UndeclaredDependencyDown, self.runs.iter().any(takes_web_down))
-            || (bundle.app == App::Db || breaks_web()) && self.may_share_fate(bundle, from)
+        // A site that loses the hub undoes all its unconfirmed updates.
+        let is_hit = |cluster: &Cluster| {
+            self.was(Condition::Broken(cluster), 0) || self.setup.reverts_at_site && self.was_unreachable(cluster, from)
+        };
+        self.runs.iter().any(|run| run.until >= from && is_fault(run)) || self.clusters.iter().any(is_hit)
     }
 
-    /// Whether a cluster of the bundle was unhealthy or unreachable since `from`.
-    pub(super) fn had_own_failure(&self, bundle: Bundle, from: u64) -> bool {
-        let is_lost = |cluster| {
-            self.was(Condition::Offline(cluster), from)
-                || self.was(Condition::Crashed(cluster), from)
-                || self.was(Condition::Slowed(cluster), from)
-                || self.was_cut_off(cluster, self.now)
-        };
-        let was_lost_soon = |run: &Run| {
-            let mut outages = self.periods.iter().filter(|period| period.condition == Condition::Offline(run.cluster));
-            outages.any(|outage| outage.until >= run.from && outage.from <= run.from + DEADLINE_MILLIS + SOAK_MILLIS)
-        };
-        let was_hit = |run: &Run| {
-            [Condition::Crashed, Condition::Slowed].iter().any(|fault| self.was(fault(run.cluster), from))
-                || self.was_cut_off(run.cluster, self.now)
-                || was_lost_soon(run) && is_lost(run.cluster)
-        };
-        let mut runs = self.runs_of(bundle).filter(|run| run.until >= from);
-        if runs.any(|run| run.fails() || was_hit(run)) {
-            return true;
-        }
-        let reached = self.runs_of(bundle).filter(|run| run.until >= from).map(|run| run.cluster);
-        self.exempts(Exemption::FailureBesideOfflineCluster, reached.chain(self.members(bundle)).any(is_lost))
+    fn are_released_together(&self, first: App, second: App) -> bool {
+        first == second || self.setup.is_one_application
     }
 
     pub(super) fn orders_for(&self, bundle: Bundle) -> impl DoubleEndedIterator<Item = &Order> {
-        self.orders.iter().filter(move |order| order.bundle == bundle)
-    }
-
-    pub(super) fn was_ordered(&self, bundle: Bundle, from: u64, is_meant: impl Fn(Verb) -> bool) -> bool {
-        self.orders_for(bundle).any(|order| order.at >= from && is_meant(order.verb))
-    }
-
-    /// Whether an operator left a cluster out of a rollout since `from`, or of one that had the same revision for it.
-    pub(super) fn was_skipped(&self, bundle: Bundle, cluster: Cluster, push: &Push, from: u64) -> bool {
-        let is_same = |commit: usize| {
-            self.pushes[commit].tree.revision(bundle.app, cluster) == push.tree.revision(bundle.app, cluster)
-        };
-        let mut skips = self.orders_for(bundle).filter(|order| order.verb == Verb::Skip(cluster));
-        skips.any(|order| order.at >= from || order.rollout.commit.is_some_and(is_same))
-    }
-
-    pub(super) fn shown(&self, bundle: Bundle) -> impl DoubleEndedIterator<Item = Shown<'_>> {
-        self.readings.iter().flat_map(move |reading| {
-            let own = reading.views.rollouts.iter().filter(move |row| Bundle::named(&row.bundle) == bundle);
-            own.map(|rollout| Shown { at: reading.at, rollout })
+        self.orders.iter().filter(move |order| {
+            order.bundle.stage == bundle.stage && self.are_released_together(order.bundle.app, bundle.app)
         })
     }
 
-    /// Whether the bundle was shown as succeeded during a run, and the hub can still know that.
-    pub(super) fn has_succeeded(&self, run: &Run) -> bool {
-        let mut successes = self.shown(run.bundle).filter(|shown| shown.rollout.status == "succeeded");
-        successes.any(|shown| (run.from..run.until).contains(&shown.at) && !self.is_forgotten(shown.at))
-    }
-
-    /// Whether a restore has erased the hub's memory of this time.
-    pub(super) fn is_forgotten(&self, at: u64) -> bool {
-        self.restores.iter().any(|restore| restore.backed_up_at < at && at <= restore.at)
-    }
-
-    /// Whether a cluster was connected at some time between an event and the loss of the hub.
-    fn has_heard(&self, cluster: Cluster, at: u64, lost_at: u64) -> bool {
-        let mut outages = self.periods.iter().filter(|period| period.condition == Condition::Offline(cluster));
-        !outages.any(|outage| outage.from <= at && outage.until >= lost_at)
-    }
-
-    /// The same for any cluster that ran the bundle when the hub was lost.
-    fn any_has_heard(&self, bundle: Bundle, at: u64, lost_at: u64) -> bool {
-        let mut runs = self.runs_of(bundle).filter(|run| run.from <= lost_at && run.until >= lost_at);
-        runs.any(|run| self.has_heard(run.cluster, at, lost_at))
-    }
-
-    /// Whether a restore has erased this time, and no connected spoke has a receipt for the bundle from after it.
-    pub(super) fn is_unreported(&self, bundle: Bundle, at: u64) -> bool {
-        let mut erasing = self.restores.iter().filter(|restore| restore.backed_up_at < at && at <= restore.at);
-        erasing.any(|restore| {
-            let mut runs = self.runs_of(bundle).filter(|run| run.from <= restore.at && run.until >= restore.at);
-            !runs.any(|run| self.has_heard(run.cluster, at, restore.at) && self.is_steady(run.cluster, restore.at))
-        })
-    }
-
-    /// The first of the consecutive pushes, up to this one, that have the same content for an application.
-    pub(super) fn origin<'a>(&'a self, push: &'a Push, app: App) -> &'a Push {
-        let earlier = self.pushes.iter().take(push.number).rev();
-        earlier.take_while(|other| other.tree.content(app) == push.tree.content(app)).last().unwrap_or(push)
+    /// For any stage of the application.
+    pub(super) fn was_ordered(&self, app: App, from: u64, is_meant: impl Fn(Verb) -> bool) -> bool {
+        self.orders
+            .iter()
+            .any(|order| self.are_released_together(order.bundle.app, app) && order.at >= from && is_meant(order.verb))
     }
 }

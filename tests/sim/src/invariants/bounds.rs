@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::state::command::Command;
 use proto_model::Identity;
 use proto_model::delta::{ToHub, ToSpoke};
 use spoke_core::limits;
@@ -75,13 +74,6 @@ impl Invariant for Bounds {
                 let bytes = entry.encode().len();
                 if bytes > limits::ENTRY_BYTES_MAX {
                     return Err(format!("a log entry of {bytes} bytes exceeds the size limit"));
-                }
-                for command in &entry.commands {
-                    if let Command::Observe(all) = command
-                        && all.items.len() > hub_core::limits::OBSERVATIONS_PER_ENTRY_MAX
-                    {
-                        return Err(format!("a log entry with {} observations exceeds the limit", all.items.len()));
-                    }
                 }
             }
             Occurrence::HubSent { cluster, stream, message: ToSpoke::Delta(_) }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use hub_delivery::facts::{Bundle, Status};
+use hub_desired::goal::Pair;
 use proto_model::delta::ToHub;
 use proto_model::{Health, Identity, Sync};
 use spoke_core::port::Op;
@@ -67,36 +69,7 @@ fn unsettled_hub(world: &World) -> Vec<String> {
         out.push(format!("{cluster} is suspended: {all:?}"));
     }
     for (name, bundle) in fleet.bundles() {
-        if !bundle.is_at_goal() {
-            let off: Vec<u32> = bundle.goal().keys().copied().filter(|cluster| !bundle.has_goal(*cluster)).collect();
-            let (holds, rollout) = (world.holds(name), bundle.rollout.as_deref());
-            out.push(format!("{name} is not at its goal in {off:?}; holds: {holds:?}; rollout: {rollout:?}"));
-        }
-        if let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| rollout.is_in_progress()) {
-            out.push(format!("the rollout of {name} is {:?} at {:?}", rollout.state, rollout.current));
-        }
-        if bundle.goals.queued().is_some()
-            || bundle.goals.pinned().is_some()
-            || bundle.goals.latest_goal() != bundle.goals.wanted().0
-        {
-            out.push(format!("{name} does not follow Git: pinned {:?}", bundle.goals.pinned()));
-        }
-        if !bundle.assignments.removing().0.is_empty() {
-            out.push(format!("{name} is still being removed from {:?}", bundle.assignments.removing().0));
-        }
-        for number in bundle.assigned().keys() {
-            let (sync, health) = (bundle.reports.sync(*number), bundle.reports.health(*number));
-            if !bundle.reports.is_settled(*number) || (sync, health) != (Sync::Applied, Health::Healthy) {
-                let unseen = bundle.reports.unconfirmed().get(number);
-                out.push(format!(
-                    "{name} in cluster {number} is {sync} and {health}, unseen {unseen:?}: {:?}",
-                    world.problems(*number, name)
-                ));
-            }
-            if bundle.reports.drifted().contains(*number) {
-                out.push(format!("{name} in cluster {number} is drifted"));
-            }
-        }
+        out.extend(unsettled_bundle(world, name, bundle));
     }
     for (name, known) in fleet.clusters() {
         if known.leaving.is_some() {
@@ -104,6 +77,31 @@ fn unsettled_hub(world: &World) -> Vec<String> {
         }
         if !world.is_current(name) {
             out.push(format!("{name} did not reach its generation"));
+        }
+    }
+    out
+}
+
+/// A rename changes no object, so a cluster can be settled with another pair than Git's head gives it.
+fn unsettled_bundle(world: &World, name: &str, bundle: &Bundle) -> Vec<String> {
+    let objects = |pair: Option<Pair>| world.bodies().of_pair(&pair?);
+    let mut out = Vec::new();
+    for cluster in bundle.wanted.clusters() | bundle.assigned() {
+        if objects(bundle.wanted.get(cluster)) != objects(bundle.released(cluster)) {
+            out.push(format!("{name} is not at Git's head in cluster {cluster}; holds: {:?}", world.holds(name)));
+        }
+    }
+    for (name, entries) in &bundle.entries {
+        for cluster in entries.generations.keys().copied() {
+            let works = entries.has(cluster, Status::Sync(Sync::Applied))
+                && entries.has(cluster, Status::Health(Health::Healthy));
+            let is_busy =
+                [Status::Removing, Status::Drifted, Status::Stray].iter().any(|status| entries.has(cluster, *status));
+            if !works || is_busy {
+                let status =
+                    Vec::from_iter(entries.status.iter().filter(|(_, all)| all.contains(cluster)).map(|(own, _)| own));
+                out.push(format!("{name} in cluster {cluster} is {status:?}: {:?}", world.problems(cluster, name)));
+            }
         }
     }
     out

@@ -19,22 +19,21 @@
 //! | – | [`recovery`] | a restored hub changes nothing until it is resumed |
 //! | – | [`suspended`] | suspended bundles are neither reassigned nor written |
 //! | – | [`object_policy`] | object annotations and ignore rules are honored |
-//! | – | [`pacing`] | rollouts respect soak times and pauses; every waiting cluster has a hold |
-//! | – | [`slots`] | no more clusters update at once than `maxConcurrent` allows |
-//! | – | [`budget`] | too many failures stop a rollout |
-//! | – | [`frozen`] | nothing but a rollback or an admin's order changes a frozen cluster |
-//! | – | [`windows`] | nothing is assigned outside a window |
+//! | – | [`gates`] | updates respect waves, approvals, pauses, windows, slots and soaks |
+//! | – | [`frozen`] | no update starts in a frozen cluster without an admin's order |
 //! | – | [`reverts`] | a revert deletes only what its change created, and lasts until a retry or other content |
-//! | – | [`planner`] | incremental planning equals full planning |
+//! | – | [`idle`] | an idle leader has missed no decision, and every waiting cluster has a hold |
 
 pub mod applied_reports;
 pub mod bounds;
-pub mod budget;
+pub(crate) mod changes;
 pub mod deletes;
 pub mod frozen;
+pub mod gates;
 pub mod guard;
 pub mod hello;
 pub mod hub_loss;
+pub mod idle;
 mod last_read;
 pub mod lease;
 pub mod ledger_first;
@@ -43,31 +42,26 @@ pub mod no_content;
 pub mod object_policy;
 pub mod one_content;
 pub mod one_owner;
-pub mod pacing;
-pub mod planner;
 pub mod recovery;
 pub mod replay;
 pub mod reverts;
-pub mod slots;
 pub mod stale_health;
 pub mod suspended;
-pub mod windows;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::planner::{Connectivity, Moves};
 use hub_core::state::Fleet;
-use hub_core::state::command::Entry;
-use hub_desired::goal::Pair;
-use hub_desired::source::catalog::{Catalog, Guard};
+use hub_core::state::command::{Command, Entry};
+use hub_delivery::facts::Pairs;
+use hub_delivery::{HeldDeletion, Row};
+use hub_desired::source::catalog::Catalog;
 use proto_model::Identity;
-use proto_model::delta::{Delta, ToHub, ToSpoke};
+use proto_model::delta::{ToHub, ToSpoke};
 use serde_json::Value as Json;
 use spoke_core::port::{Op, Outcome};
 use spoke_core::status::local::Suspended;
 
 use crate::bodies::Bodies;
-use crate::exemptions::Exemptions;
 use crate::history::History;
 
 /// An occurrence in the simulation that invariants can check.
@@ -77,8 +71,8 @@ pub enum Occurrence<'a> {
     Applied { entry: &'a Entry, before: &'a Fleet, after: &'a Fleet },
     /// The leader has nothing to propose.
     Idle {
-        /// The result of planning all bundles from scratch.
-        everything: &'a Moves,
+        /// What a new plan would change.
+        missed: &'a [Row],
         /// Clusters that are not at their goal and have no hold.
         unexplained: &'a [String],
     },
@@ -95,22 +89,10 @@ pub enum Occurrence<'a> {
     BackedUp,
     /// The hub was restored from the last backup.
     Recovered,
-    /// A head is about to be published with these guards.
-    Published {
-        commit: &'a str,
-        /// By full name of the bundle.
-        guards: &'a BTreeMap<String, Guard>,
-        /// A bundle that failed to render, and its intended goal.
-        unrendered: Option<&'a (String, hub_core::publish::DesiredBundle)>,
-    },
-    /// An operator approved a deletion.
-    Approved {
-        /// Full name of the bundle.
-        bundle: &'a str,
-        cluster: u32,
-        /// The goal that was shown; `None` is a removal.
-        goal: Option<Pair>,
-    },
+    /// A head is about to be published, in which a bundle with these goals has failed to render.
+    Unrendered { commit: &'a str, goals: &'a Pairs },
+    /// An operator has seen these deletions, and approves them.
+    Approved(&'a [HeldDeletion]),
     /// A spoke sent a message to the hub.
     SpokeSent { cluster: &'a str, message: &'a ToHub },
     /// A spoke logged a message.
@@ -168,20 +150,11 @@ pub struct Context<'a> {
     pub ledgers: &'a BTreeMap<String, History>,
     /// The declarations at the head, if a team writes them.
     pub catalog: Option<&'a Catalog>,
-    /// As the leader sees it, if there is one.
-    pub connectivity: Option<&'a Connectivity>,
-    pub exemptions: &'a Exemptions,
 }
 
 impl Context<'_> {
     pub fn ledger(&self, cluster: &str) -> Result<&History, String> {
         self.ledgers.get(cluster).ok_or_else(|| format!("{cluster} has no ledger yet"))
-    }
-
-    /// Whether a delta sets a bundle to anything but the entry in the cluster's ledger.
-    fn sets_new_entry(&self, cluster: &str, delta: &Delta, bundle: &str) -> bool {
-        let ledger = self.ledgers.get(cluster);
-        delta.set.get(bundle).is_some_and(|entry| ledger.is_none_or(|ledger| !ledger.has_entry(bundle, entry)))
     }
 }
 
@@ -215,11 +188,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<bounds::Bounds>::default(),
         Box::<no_content::NoContent>::default(),
         Box::<liveness::NoWritesWhenSettled>::default(),
-        Box::<planner::Planner>::default(),
-        Box::<pacing::Pacing>::default(),
-        Box::<slots::Slots>::default(),
-        Box::<budget::Budget>::default(),
-        Box::<windows::WindowsKept>::default(),
+        Box::<idle::Idle>::default(),
+        Box::<gates::Gates>::default(),
     ]
 }
 
@@ -271,9 +241,11 @@ pub fn written(op: &Op) -> Option<Identity> {
     }
 }
 
-/// Whether an entry replaces a cluster, or enrolls its replacement. That has been sent no assignment yet.
-fn is_being_replaced(before: &Fleet, after: &Fleet, cluster: u32) -> bool {
-    before.by_number(cluster).zip(after.by_number(cluster)).is_some_and(|((_, was), (_, is))| {
-        was.incarnation != is.incarnation || was.incarnation > 1 && was.key.is_none() && is.key.is_some()
-    })
+/// The clusters that report their assignments in this entry. The resulting changes are not decisions of the hub.
+fn recounted(entry: &Entry) -> BTreeSet<&str> {
+    let recounts = entry.commands.iter().filter_map(|command| match command {
+        Command::Recount(recount) => Some(&*recount.cluster),
+        _ => None,
+    });
+    recounts.collect()
 }

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::state::command::Command;
+use hub_core::state::Fleet;
+use hub_core::state::command::Entry;
 use proto_model::Identity;
 use proto_model::delta::ToSpoke;
 use proto_model::suspend::CLUSTER;
@@ -82,6 +83,24 @@ impl Suspended {
     }
 }
 
+/// A restored hub only records what a spoke has, and a replaced cluster has nothing.
+fn check_assignments(entry: &Entry, before: &Fleet, after: &Fleet) -> Result<(), String> {
+    let recounted = super::recounted(entry);
+    for cluster in after.suspensions().keys().filter(|cluster| !recounted.contains(cluster.as_str())) {
+        let Some(known) = after.clusters().get(cluster).filter(|known| !known.observing) else { continue };
+        if before.clusters().get(cluster).is_none_or(|old| old.incarnation != known.incarnation || old.observing) {
+            continue;
+        }
+        for (name, bundle) in after.bundles().filter(|(name, _)| after.suspension(cluster, name).is_some()) {
+            let released = |fleet: &Fleet| fleet.bundle(name)?.released(known.number);
+            if before.bundle(name).is_some() && released(before) != bundle.released(known.number) {
+                return Err(format!("{name} was reassigned in {cluster}, where it is suspended"));
+            }
+        }
+    }
+    Ok(())
+}
+
 impl Invariant for Suspended {
     fn name(&self) -> &'static str {
         "suspended"
@@ -89,17 +108,7 @@ impl Invariant for Suspended {
 
     fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Occurrence::Applied { entry, before, .. } => {
-                for command in &entry.commands {
-                    let Command::Move(moves) = command else { continue };
-                    for number in &moves.clusters.0 {
-                        let name = before.by_number(number).map(|(name, _)| name).unwrap_or_default();
-                        if before.suspension(name, &moves.bundle).is_some() {
-                            return Err(format!("{} was reassigned in {name}, where it is suspended", moves.bundle));
-                        }
-                    }
-                }
-            }
+            Occurrence::Applied { entry, before, after } => return check_assignments(entry, before, after),
             Occurrence::HubSent { cluster, message: ToSpoke::Suspensions(all), .. } => {
                 let names: SuspensionIds =
                     all.iter().map(|(scope, suspension)| (scope.clone(), suspension.id)).collect();

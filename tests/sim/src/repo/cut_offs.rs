@@ -22,7 +22,10 @@ impl Repo {
     /// Replaces the bundles with `b0`, which has one Deployment and goes to a canary first.
     pub(crate) fn set_canary_bundle(&mut self, on_failure: OnFailure) {
         self.set_pipeline(&[0]);
-        let waves = vec![Wave { take: Some(Amount::Count(1)), ..Wave::default() }, Wave::default()];
+        let waves = vec![
+            Wave { take: Some(Amount::Count(1)), soak: Some(DurationSpec { secs: 0 }), ..Wave::default() },
+            Wave::default(),
+        ];
         let policy = Arc::new(RolloutPolicySpec { waves, on_failure, ..RolloutPolicySpec::built_in() });
         self.content.bundles.values_mut().for_each(|bundle| bundle.policy = Some(Arc::clone(&policy)));
     }

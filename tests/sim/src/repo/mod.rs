@@ -12,14 +12,14 @@ mod stages;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::publish;
-use hub_desired::goal::{Pair, UnrenderedGap};
+use hub_delivery::facts::Pairs;
+use hub_delivery::{Defect, Desired, SourceGoals};
+use hub_desired::goal::Pair;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_desired::source::catalog::{Guard, GuardSpec};
 use proto_model::variant::{Adopt, BASELINE_APPLY_RULES, Binds, Dependency, Drift, Ignore, OnRemoval, Until};
 use proto_model::{Digest, ObjectPolicy, Settings, Value, Variables};
-use roaring::RoaringBitmap;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use crate::Rng;
 use crate::bodies::Bodies;
@@ -70,6 +70,8 @@ pub(crate) struct Repo {
     unrenderable: Option<String>,
     /// Earlier contents, for reverts.
     past: Vec<Content>,
+    /// The bundles of each commit that the hub has read.
+    published: BTreeMap<String, BTreeMap<String, Bundle>>,
     commits: u64,
     counter: u64,
     pub(crate) has_stages: bool,
@@ -78,6 +80,7 @@ pub(crate) struct Repo {
 }
 
 /// A cluster that can receive assignments.
+#[derive(Debug, PartialEq)]
 pub(crate) struct Member {
     pub(crate) number: u32,
     pub(crate) name: String,
@@ -91,6 +94,7 @@ impl Repo {
             content,
             unrenderable: None,
             past: Vec::new(),
+            published: BTreeMap::new(),
             commits: 0,
             counter: 0,
             has_stages: false,
@@ -114,66 +118,66 @@ impl Repo {
         format!("{:040x}", self.commits)
     }
 
-    pub(crate) fn commit_number(&self) -> u64 {
-        self.commits
-    }
-
-    /// The guard of each bundle at the head, by full name.
-    pub(crate) fn guards(&self) -> BTreeMap<String, Guard> {
-        let guard = |bundle: &Bundle| Guard::default().tightened(&bundle.guard);
-        self.content.bundles.iter().map(|(name, bundle)| (full_name(name), guard(bundle))).collect()
-    }
-
     /// Computes the goal of each bundle for these clusters, and stores any new bodies.
-    pub(crate) fn head(&self, members: &[Member], bodies: &mut Bodies) -> publish::Head {
-        let mut wanted = BTreeMap::new();
-        for (name, bundle) in &self.content.bundles {
-            let mut goal: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
-            let mut variants: BTreeMap<bool, Digest> = BTreeMap::new();
-            for member in members {
-                let tier = member.labels.get("tier");
-                if bundle.tier.is_some() && bundle.tier.as_ref() != tier {
-                    continue;
-                }
-                let is_b = bundle.is_overridden && tier.is_some_and(|tier| tier == "b");
-                let pair = Pair {
-                    variant: *variants.entry(is_b).or_insert_with(|| bodies.rendered(name, bundle, is_b)),
-                    variables: self.variables(bundle, &member.name, bodies),
-                };
-                goal.entry(pair).or_default().insert(member.number);
-            }
-            let intended = publish::DesiredBundle {
-                scope: None,
-                replaces: Vec::new(),
-                policy: self.policy_of(bundle),
+    pub(crate) fn head(&mut self, members: &[Member], bodies: &mut Bodies) -> SourceGoals {
+        self.published.insert(self.commit_id(), self.content.bundles.clone());
+        let bundles = self.content.bundles.iter().map(|(name, bundle)| {
+            let dependency = |other: &String| serde_json::from_value(json!({"bundle": full_name(other)})).ok();
+            let desired = Desired {
+                wanted: self.pairs(&full_name(name), bundle, members, bodies),
                 path: name.clone(),
+                promoted_from: self.upstream(name),
+                replaces: bundle.replaces.iter().map(|former| full_name(former)).collect(),
+                policy: self.policy_of(bundle).unwrap_or_else(|| Arc::new(RolloutPolicySpec::single_wave())),
                 guard: Guard::default().tightened(&bundle.guard),
-                goal: goal.into_iter().collect(),
-                site_dependencies: Vec::new(),
-                depends_on: Vec::new(),
-                keeps_stuck_pods: false,
-                overrides: Vec::new(),
-                stage: self.role(name),
+                depends_on: bundle.depends_on.iter().filter_map(dependency).collect(),
+                ..Desired::default()
             };
-            wanted.insert(full_name(name), intended);
-        }
-        let commit = self.commit_id();
-        publish::Head {
-            source: SOURCE.into(),
-            catalog: Digest::of(commit.as_bytes()),
-            commit,
-            bundles: wanted,
-            ..publish::Head::default()
-        }
+            (full_name(name), desired)
+        });
+        SourceGoals { bundles: bundles.collect(), ..SourceGoals::default() }
     }
 
-    /// Removes the bundle that fails to render from `head`, and returns it.
-    pub(crate) fn withhold(&self, head: &mut publish::Head) -> Option<(String, publish::DesiredBundle)> {
-        let (name, wanted) = head.bundles.remove_entry(&full_name(self.unrenderable.as_ref()?))?;
-        let clusters: RoaringBitmap = wanted.goal.iter().flat_map(|(_, clusters)| clusters).collect();
-        head.gap = Some(UnrenderedGap { clusters: clusters.into(), only: Some(name.clone()) });
-        head.held.insert(name.clone());
-        Some((name, wanted))
+    /// The bundle that fails to render.
+    pub(crate) fn unrenderable(&self) -> Option<&str> {
+        self.unrenderable.as_deref()
+    }
+
+    /// What a bundle of an earlier commit gives these clusters, with their labels and variables of today.
+    pub(crate) fn earlier_pairs(&self, commit: &str, name: &str, members: &[Member], bodies: &mut Bodies) -> Pairs {
+        let bundle = self.published.get(commit).and_then(|all| all.get(short_name(name)));
+        bundle.map(|bundle| self.pairs(name, bundle, members, bodies)).unwrap_or_default()
+    }
+
+    fn pairs(&self, name: &str, bundle: &Bundle, members: &[Member], bodies: &mut Bodies) -> Pairs {
+        let mut pairs = Pairs::default();
+        for member in
+            members.iter().filter(|member| bundle.tier.is_none() || bundle.tier.as_ref() == member.labels.get("tier"))
+        {
+            let is_b = bundle.is_overridden && member.labels.get("tier").is_some_and(|tier| tier == "b");
+            let variant = bodies.rendered(name, bundle, is_b);
+            pairs.put(member.number, Some(Pair { variant, variables: self.variables(bundle, &member.name, bodies) }));
+        }
+        pairs
+    }
+
+    /// Commits what the defects ask for: a `replaces`, or another name.
+    pub(crate) fn fix_names(&mut self, defects: &[Defect]) {
+        for defect in defects {
+            let (Defect::Renamed { bundle, former } | Defect::NameInUse { bundle, renamed: former }) = defect else {
+                continue;
+            };
+            let (mut name, former) = (short_name(bundle).to_owned(), short_name(former));
+            let Some(mut bundle) = self.content.bundles.remove(&name) else { continue };
+            if self.content.bundles.contains_key(former) {
+                name += "x";
+            } else {
+                bundle.replaces = vec![former.to_owned()];
+            }
+            self.content.bundles.insert(name, bundle);
+            self.remove_unsatisfiable();
+            self.commits += 1;
+        }
     }
 
     fn variables(&self, bundle: &Bundle, cluster: &str, bodies: &mut Bodies) -> Digest {
@@ -186,7 +190,7 @@ impl Repo {
         if bundle.items.keys().any(|key| key.is_sharded) {
             table.push(("shard".to_owned(), text(format!("s{shard}"))));
         }
-        bodies.add_variables(Variables::from_iter(table))
+        bodies.add(Variables::from_iter(table).encode())
     }
 
     /// Removes declarations that could never settle: objects whose namespace or CRD their bundle no longer declares,
@@ -236,6 +240,10 @@ impl Repo {
 
 pub(crate) fn full_name(name: &str) -> String {
     format!("{SOURCE}/{name}")
+}
+
+fn short_name(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or(name)
 }
 
 pub(crate) fn render(bundle: &Bundle, is_b: bool, bodies: &mut Bodies) -> Digest {

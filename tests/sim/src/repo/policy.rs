@@ -40,7 +40,7 @@ fn wave(rng: &mut Rng) -> Wave {
         selector: Selector { match_labels, ..Selector::default() },
         take: rng.chance(300).then_some(Amount::Count(1)),
         max_concurrent: if rng.chance(500) { Amount::Count(1) } else { Amount::Percent(100) },
-        soak: DurationSpec { secs: rng.below(8) },
+        soak: Some(DurationSpec { secs: rng.below(8) }),
         approval: if rng.chance(150) { Approval::Required } else { Approval::None },
         windows: rng.chance(200).then(|| windows(rng)),
         group_by: rng.chance(200).then(|| "tier".to_owned()),

@@ -3,17 +3,15 @@
 
 use std::sync::Arc;
 
-use hub_desired::goal::StageRole;
 use hub_desired::source::catalog::DurationSpec;
 use hub_desired::source::catalog::spec::{RolloutPolicySpec, Wave};
 
 use super::{Bundle, Item, ItemKind, Key, Repo, full_name};
 
 impl Repo {
-    pub(super) fn role(&self, name: &str) -> Option<StageRole> {
-        let upstream = self.content.bundles.keys().rfind(|other| other.as_str() < name);
-        let role = upstream.map_or(StageRole::First, |upstream| StageRole::After(full_name(upstream)));
-        (self.has_stages && self.content.bundles.len() > 1).then_some(role)
+    pub(super) fn upstream(&self, name: &str) -> Option<String> {
+        let mut earlier = self.content.bundles.keys().filter(|other| self.has_stages && other.as_str() < name);
+        earlier.next_back().map(|other| full_name(other))
     }
 
     /// Replaces the bundles with stages `b0`, `b1` and so on, each with one Deployment and one wave.
@@ -23,7 +21,7 @@ impl Repo {
             let name = format!("b{index}");
             let key =
                 Key { kind: ItemKind::Deployment, namespace: "shop".into(), name: name.clone(), is_sharded: false };
-            let waves = vec![Wave { soak: DurationSpec::minutes(*minutes), ..Wave::default() }];
+            let waves = vec![Wave { soak: Some(DurationSpec::minutes(*minutes)), ..Wave::default() }];
             let policy = Some(Arc::new(RolloutPolicySpec { waves, ..RolloutPolicySpec::built_in() }));
             self.content
                 .bundles

@@ -114,6 +114,9 @@ fn bundle_declaration(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
         "variables": {bundle.app.name(): tree.content(bundle.app).default.to_string()},
         "replaces": names,
     });
+    if setup.is_one_application {
+        spec["application"] = "shop".into();
+    }
     if setup.has_store_ids {
         spec["variables"]["id"] = json!({});
     }

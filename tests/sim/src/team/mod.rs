@@ -12,9 +12,6 @@ pub use report::report;
 pub(crate) use tests_months::CLUSTERS;
 pub use tests_months::{Action, Edit, Month, Place, first_tree, shrink};
 
-use std::collections::BTreeSet;
-
-use crate::exemptions::Exemption;
 use crate::guarantees::event::Record;
 use crate::guarantees::{self, Breach};
 
@@ -22,12 +19,6 @@ use crate::guarantees::{self, Breach};
 pub struct Played {
     pub records: Vec<Record>,
     pub breaches: Vec<Breach>,
-    /// Those without which a rule or an invariant would have been broken.
-    pub exemptions: BTreeSet<Exemption>,
-    /// The commands that it needed in the end, beyond approvals and people's own decisions.
-    pub extra_commands: usize,
-    /// One line for each bundle in each cluster.
-    pub assignments: String,
 }
 
 pub trait Play {
@@ -43,8 +34,7 @@ impl Play for Month {
         player.finish();
         player.world.check_replay();
         let records = player.world.take_records();
-        let mut exemptions = player.world.exemptions.needed();
-        let mut extra_commands = 0;
+
         let breaches = match player.world.violation() {
             // The runtime has stopped, so the remaining records mean nothing.
             Some(violation) => {
@@ -52,13 +42,8 @@ impl Play for Month {
                     records.iter().rposition(|record| record.at_millis < violation.at_millis).unwrap_or_default();
                 vec![Breach { guarantee: None, rule: violation.invariant, message: violation.to_string(), record }]
             }
-            None => {
-                let judgement = guarantees::check(self.setup, &records);
-                exemptions.extend(judgement.exemptions);
-                extra_commands = judgement.extra_commands;
-                judgement.breaches
-            }
+            None => guarantees::check(self.setup, &records),
         };
-        Played { records, breaches, exemptions, extra_commands, assignments: player.world.assignments() }
+        Played { records, breaches }
     }
 }

@@ -14,7 +14,7 @@ use crate::world::World;
 const QUIET_MILLIS: u64 = 3_000;
 /// No rollout advances by itself after this time.
 const SETTLED_MILLIS: u64 = DEADLINE_MILLIS + SOAK_MILLIS + 10_000;
-/// Longer than the hub needs to find rollouts that wait in a cycle.
+/// How long the team waits before it gives a command beyond an approval.
 const PATIENCE_MILLIS: u64 = 240_000;
 const ROUNDS_MAX: usize = 40;
 /// How often the team repeats a suggestion before it gives up on it.
@@ -57,6 +57,7 @@ impl Player {
 
     /// Reads the views once no cluster has changed for a while.
     fn look_after(&mut self, quiet_millis: u64) {
+        self.world.publish_unplaced();
         self.world.run_until_quiet(quiet_millis);
         self.views = self.world.read_views();
     }
@@ -210,7 +211,19 @@ impl Player {
         }
     }
 
+    /// A folder that is renamed without `replaces` is a defect, until the team adds that line.
+    fn add_replaces(&mut self) {
+        if self.head.tree.is_folder_renamed {
+            self.push(
+                "add replaces".into(),
+                Tree { is_folder_renamed: false, ..self.head.tree.clone() },
+                self.branch(),
+            );
+        }
+    }
+
     fn ship(&mut self, is_approved: fn(&RolloutRow) -> bool) {
+        self.add_replaces();
         for _ in 0..self.repeats_max() * self.setup.apps().len() {
             self.look_after_windows();
             let waiting = self.views.rollouts.iter().rfind(|row| row.status == "awaiting_approval" && is_approved(row));
@@ -268,6 +281,7 @@ impl Player {
 
     /// Undoes the obstacles that no command of the hub can remove, and ends the freezes.
     fn repair(&mut self) {
+        self.add_replaces();
         self.play(Action::FinishLateChecks);
         self.play(Action::MetricsDown(false));
         for cluster in self.joined.clone() {

@@ -7,7 +7,7 @@ use crate::guarantees::event::{Event, Record, SiteChange, Views};
 /// The setup, the events up to the breach, and what the views last showed.
 #[must_use]
 pub fn report(month: &Month, records: &[Record], breach: &Breach) -> String {
-    let guarantee = breach.guarantee.map(|guarantee| format!("guarantee {}, ", guarantee as u8)).unwrap_or_default();
+    let guarantee = breach.guarantee.map(|guarantee| format!("guarantee {guarantee}, ")).unwrap_or_default();
     let mut lines = vec![
         format!("{guarantee}rule {}: {}", breach.rule, breach.message),
         format!("  {}", serde_json::to_string(month).unwrap_or_default()),
@@ -37,8 +37,7 @@ fn describe(event: &Event) -> Option<String> {
     Some(match event {
         Event::Pushed(commit) => format!("push c{:03}: {}", commit.number, commit.subject),
         Event::Answered(exchange) => {
-            let commit = exchange.rollout.as_ref().and_then(|rollout| rollout.commit);
-            let commit = commit.map(|number| format!(" [c{number:03}]")).unwrap_or_default();
+            let commit = exchange.commit.map(|number| format!(" [c{number:03}]")).unwrap_or_default();
             match &exchange.answer {
                 Ok(result) => format!("$ {}{commit} -> {result}", exchange.command),
                 Err(refusal) => format!("$ {} -> refused: {refusal}", exchange.command),

@@ -1,38 +1,15 @@
 //! Simulates backing up the hub, restoring it, and resynchronizing it with the spokes.
 
-use std::sync::Arc;
-
-use hub_core::planner::facts::InMemoryFacts;
-use hub_core::state::command::{Command, Receipt};
+use hub_core::state::command::Command;
 use hub_core::state::{Cluster, Fleet};
-use hub_core::sync::receipts::IssuedReceipts;
-use hub_core::sync::resync::{Bodies, Spoke, Unsealed, compare};
-use hub_desired::removals::Identities;
-use proto_model::delta::{Recount, ToSpoke};
-use proto_model::receipt::{Returned, SealedReceipt};
-use proto_model::{Digest, Variables};
+use hub_core::sync::resync::{Spoke, compare};
+use proto_model::delta::Recount;
+use proto_model::suspend::Suspensions;
 
 use super::World;
 use crate::bug::Bug;
 use crate::counts::{Event, Fault};
 use crate::invariants::Occurrence;
-
-/// The body store, which survives a restore.
-struct StoredBodies<'a>(&'a InMemoryFacts);
-
-impl Bodies for StoredBodies<'_> {
-    fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
-        self.0.variables(digest)
-    }
-
-    fn has_variant(&self, digest: &Digest) -> bool {
-        self.0.variant(digest).is_some()
-    }
-
-    fn reported_identities(&self, _: &Digest) -> Option<Arc<Identities>> {
-        None
-    }
-}
 
 impl World {
     pub(super) fn take_backup(&mut self) {
@@ -79,25 +56,15 @@ impl World {
     }
 
     /// Compares a spoke's complete list of assignments with Fleet, and proposes the differences.
-    pub(super) fn finish_recount(&mut self, stream: u64, returned: Option<Box<Returned>>) {
+    pub(super) fn finish_recount(&mut self, stream: u64, suspensions: Suspensions) {
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
         let Some(served) = node.streams.get_mut(&stream) else { return };
         let recounts = std::mem::take(&mut served.recounts);
         let cluster = served.cluster.clone();
         let spoke = Spoke { cluster: &cluster, session: served.session.number, generation: served.hello_generation };
-        let difference = compare(
-            &node.fleet,
-            spoke,
-            recounts,
-            returned.map(|all| unsealed(*all)),
-            &StoredBodies(&self.bodies.facts),
-        );
-        for table in difference.variables {
-            match Variables::decode(&table) {
-                Ok(table) => drop(self.bodies.add_variables(table)),
-                Err(error) => return self.record_violation("replay", error.to_string()),
-            }
-        }
+        let has_variant = |digest: &_| self.bodies.library().variant(digest).is_some();
+        let difference = compare(&node.fleet, spoke, recounts, suspensions, has_variant);
+        difference.bodies.into_values().for_each(|(_, body)| _ = self.bodies.add(body));
         self.counts.event(Event::Recounted);
         served.pending_recounts = difference.commands.len();
         difference
@@ -105,18 +72,6 @@ impl World {
             .into_iter()
             .for_each(|command| self.submit_command(stream, Command::Recount(command), true));
     }
-}
-
-/// No simulated spoke forges a receipt, so the seal is left out.
-pub(super) fn as_sealed(issued: IssuedReceipts) -> ToSpoke {
-    let sealed =
-        |(bundle, (id, receipt)): (String, (u64, Receipt))| (bundle, SealedReceipt { id, sealed: receipt.encode() });
-    ToSpoke::Receipts { receipts: issued.receipts.into_iter().map(sealed).collect(), is_complete: issued.is_complete }
-}
-
-fn unsealed(Returned { receipts, suspensions }: Returned) -> Unsealed {
-    let receipts = receipts.into_iter().filter_map(|(bundle, one)| Some((bundle, Receipt::decode(&one.sealed)?)));
-    Unsealed { receipts: receipts.collect(), suspensions }
 }
 
 fn is_same_fleet(backup: &Fleet, now: &Fleet) -> bool {

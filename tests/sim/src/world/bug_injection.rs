@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::state::Fleet;
-use hub_core::state::command::{Command, Entry};
-use hub_core::state::rollout::Step;
+use std::sync::Arc;
+
+use hub_core::state::{Fleet, Freeze};
 use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::name::field_manager;
 use proto_model::suspend::CLUSTER;
@@ -29,54 +29,19 @@ pub(super) struct InjectionState {
     applied: BTreeMap<Identity, Op>,
 }
 
-/// Moves every cluster that is not at its goal along with the first.
-pub(super) fn move_all(fleet: &Fleet, entry: &mut Entry) {
-    for command in &mut entry.commands {
-        let Command::Move(moves) = command else { continue };
-        let Some(bundle) = fleet.bundles().get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else {
-            continue;
-        };
-        moves.clusters.0.extend(bundle.goal().keys().filter(|cluster| !bundle.has_goal(**cluster)));
-    }
-}
-
-/// Also moves clusters in which the bundle is suspended.
-pub(super) fn move_suspended(fleet: &Fleet, entry: &mut Entry) {
-    for command in &mut entry.commands {
-        let Command::Move(moves) = command else { continue };
-        let Some(bundle) = fleet.bundles().get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else {
-            continue;
-        };
-        let suspended = fleet.clusters().iter().filter(|(name, _)| fleet.suspension(name, &moves.bundle).is_some());
-        let numbers = suspended.map(|(_, known)| known.number);
-        moves
-            .clusters
-            .0
-            .extend(numbers.filter(|cluster| bundle.goal().contains_key(cluster) && !bundle.has_goal(*cluster)));
-    }
-}
-
-/// Continues with the next cluster when a rollout should stop.
-pub(super) fn ignore_budget(fleet: &Fleet, entry: &mut Entry) {
-    for command in &mut entry.commands {
-        let Command::Move(moves) = command else { continue };
-        let Some(bundle) = fleet.bundles().get(&moves.bundle) else { continue };
-        let next = bundle.goal().keys().copied().find(|cluster| !bundle.has_goal(*cluster));
-        let is_stop = |step: &Step| matches!(step, Step::Stop(_));
-        if let Some(next) = next.filter(|_| moves.steps.iter().any(is_stop)) {
-            moves.steps.retain(|step| !is_stop(step));
-            moves.clusters.0.insert(next);
+/// The state as the leader sees it with a planted bug; `None` if that changes nothing.
+pub(super) fn misread(fleet: &Fleet, bug: Option<Bug>) -> Option<Fleet> {
+    let mut copy = fleet.clone();
+    match bug? {
+        Bug::SuspendedMoved => copy.edit_for_test().suspensions.clear(),
+        Bug::FreezeIgnored => {
+            let thaw = |freeze: &Freeze| Arc::new(Freeze { clusters: Default::default(), ..freeze.clone() });
+            copy.edit_for_test().freezes =
+                fleet.freezes().iter().map(|(id, freeze)| (id.clone(), thaw(freeze))).collect();
         }
+        _ => return None,
     }
-}
-
-/// Removes the record of object transfers from moves.
-pub(super) fn drop_transfers(entry: &mut Entry) {
-    for command in &mut entry.commands {
-        if let Command::Move(moves) = command {
-            moves.new_owners.clear();
-        }
-    }
+    Some(copy)
 }
 
 impl World {

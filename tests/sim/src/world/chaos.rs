@@ -43,7 +43,6 @@ impl World {
         match self.bug {
             Some(Bug::FenceSkipped) => Odds { stale_replay: 900, ..defaults },
             Some(Bug::DeleteByName) => Odds { replaced: 300, ..defaults },
-            Some(Bug::LateEntry) => Odds { slow_entry: 600, ..defaults },
             Some(Bug::SessionIgnored) => Odds { late_reports: 700, ..defaults },
             _ => defaults,
         }

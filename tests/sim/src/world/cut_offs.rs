@@ -67,21 +67,13 @@ impl World {
         self.step(cluster, boot, Event::Probed { id, result: if fails { Err("no route".into()) } else { Ok(()) } });
     }
 
-    /// Only this workload and scripts need the spokes' apply rules. Storing them in others would change recorded seeds.
     pub(super) fn store_spoke_rules(&mut self) {
-        let Some(fleet) = self.fleet().filter(|_| self.repo.revert_secs.is_some() || self.script.is_active) else {
-            return;
-        };
+        let Some(fleet) = self.fleet() else { return };
         let commands = self.sites.iter().filter_map(|(name, site)| {
             let command = admission::spoke_rules(fleet, name, fleet.clusters().get(name)?.session_id(), APPLY_RULES)?;
             Some((site.spoke.as_ref()?.stream?, command))
         });
-        let modes = self.sites.iter().filter_map(|(name, site)| {
-            let is_observing = self.script.observing.contains(name.as_str());
-            let command = fleet.mode_of_spoke(name, fleet.clusters().get(name)?.session_id(), is_observing)?;
-            Some((site.spoke.as_ref()?.stream?, command))
-        });
-        for (stream, command) in modes.chain(commands).collect::<Vec<_>>() {
+        for (stream, command) in commands.collect::<Vec<_>>() {
             self.submit_command(stream, command, false);
         }
     }

@@ -15,7 +15,7 @@ use super::leader::LeaderState;
 use super::streams::HubStream;
 use super::{START_UNIX_MILLIS, SimEvent, World};
 use crate::bug::Bug;
-use crate::counts::{Event, Fault};
+use crate::counts::Fault;
 use crate::invariants::Occurrence;
 
 pub(super) const REPLICAS: usize = 3;
@@ -314,12 +314,7 @@ impl World {
                 self.counts.fault(Fault::EntryKept);
                 self.commit_entry(bytes);
             }
-            Some(bytes) => {
-                self.counts.fault(Fault::EntryLost);
-                if self.bug == Some(Bug::LateEntry) {
-                    self.schedule(500, 4_000, SimEvent::CommitLostEntry { bytes });
-                }
-            }
+            Some(_) => self.counts.fault(Fault::EntryLost),
             None => {}
         }
         let term = self.hub.term;
@@ -365,17 +360,16 @@ impl World {
         if applied.is_ok() {
             let after = self.hub.committed.clone();
             self.log(|| format!("hub: revision {}: {}", after.revision(), super::leader::describe_entry(&entry)));
+            if self.is_traced() {
+                for row in after.delivery().rows_since(before.delivery()) {
+                    self.log(|| format!("hub:   {row:?}"));
+                }
+            }
             self.check_invariants(&Occurrence::Applied { entry: &entry, before: &before, after: &after });
-            if self.script.is_active {
-                self.note_assignments(&before, &after);
-            }
-            if after.bundles().values().any(|bundle| !bundle.deletions.held().is_empty()) {
-                self.counts.event(Event::Held);
-            }
+            self.count_rollout_steps(&before, &after);
             for command in &entry.commands {
                 self.check_departed_cluster(command);
                 self.check_quarantine(command);
-                self.count_rollout_steps(command);
             }
         }
         (0..REPLICAS).for_each(|replica| self.schedule_catch_up(replica));

@@ -1,23 +1,22 @@
-//! Simulates the leader: it polls the repository and proposes one entry at a time. Followers forward their commands and
+//! Simulates the leader: it proposes one entry at a time. Followers forward their commands and
 //! reports to it and receive the results.
 
+use hub_core::decisions::publish::Publication;
 use hub_core::leader::callers::Callers;
 use hub_core::leader::liveness::LivenessTracker;
 use hub_core::leader::proposals::{ProposalQueue, changes_fleet};
 use hub_core::leader::wall_clock::Trust;
-use hub_core::planner;
-use hub_core::publish;
-use hub_core::state::command::{Command, Entry, OperatorRequest};
-use hub_core::state::{CommandOutput, Fleet};
-use hub_desired::source::catalog::Guard;
+use hub_core::state::CommandOutput;
+use hub_core::state::command::{Command, Entry, OperatorRequest, Publish};
 use proto_model::Report;
 
-use super::bug_injection::{drop_transfers, ignore_budget, move_all, move_suspended};
+use super::bug_injection::misread;
+use super::polling::Published;
 use super::{SimEvent, World};
 use crate::bug::Bug;
 use crate::counts::{Event, Fault};
 use crate::invariants::Occurrence;
-use crate::repo::{Member, SOURCE};
+use crate::repo::SOURCE;
 
 #[derive(Debug)]
 pub(super) struct LeaderState {
@@ -26,11 +25,12 @@ pub(super) struct LeaderState {
     requesters: Callers<Option<Requester>>,
     pub(super) in_flight: Option<Vec<u8>>,
     is_proposal_scheduled: bool,
-    /// The number of publish commands that are not yet committed.
-    publishing: usize,
+    /// Whether the queue may hold commands of the poller.
+    pub(super) is_publishing: bool,
     pub(super) liveness: LivenessTracker,
-    /// The commit and revision at which there was nothing to publish.
-    published: Option<(u64, u64)>,
+    pub(super) published: Option<Published>,
+    /// The revision and minute at which it was last checked while idle.
+    checked_idle: (u64, u64),
 }
 
 /// A stream that is waiting for the result of a command.
@@ -45,6 +45,11 @@ impl LeaderState {
     pub(super) fn push(&mut self, command: Command) {
         self.requesters.push(&command, None);
         self.queue.push(command);
+    }
+
+    pub(super) fn push_publication(&mut self, publish: Publish, publication: Publication) {
+        self.requesters.push(&Command::Publish(publish.clone()), None);
+        self.queue.push_publication(publish, publication);
     }
 
     pub(super) fn has_commands(&self) -> bool {
@@ -70,7 +75,8 @@ impl World {
             requesters: Callers::default(),
             in_flight: None,
             is_proposal_scheduled: false,
-            publishing: 0,
+            is_publishing: false,
+            checked_idle: (0, 0),
             liveness: LivenessTracker::default(),
             published: None,
         };
@@ -137,7 +143,11 @@ impl World {
         }
     }
 
-    fn is_leading(&self, replica: usize, term: u64) -> bool {
+    pub(super) fn leader_state(&self) -> Option<&LeaderState> {
+        self.hub.node(self.hub.leader()?)?.leader_state.as_ref()
+    }
+
+    pub(super) fn is_leading(&self, replica: usize, term: u64) -> bool {
         self.hub.leader() == Some(replica) && self.hub.term == term
     }
 
@@ -145,8 +155,7 @@ impl World {
         if !self.is_leading(replica, term) {
             return;
         }
-        let (now, mono, guard) = (self.hub_unix_millis(replica), self.hub_mono_millis(), self.hub_guard());
-        let bug = self.bug;
+        let (now, mono) = (self.hub_unix_millis(replica), self.hub_mono_millis());
         let Some(node) = self.hub.node_mut(replica) else { return };
         let Some(lead) = &mut node.leader_state else { return };
         lead.is_proposal_scheduled = false;
@@ -162,35 +171,21 @@ impl World {
         let Some(lead) = &mut node.leader_state else { return };
         lead.queue.set_trust(trust);
         let _ = lead.queue.poll_timers(&node.fleet, now, mono);
-        let thawed = (bug == Some(Bug::FreezeIgnored)).then(|| super::freezes::thawed(&node.fleet));
-        let known = thawed.as_ref().unwrap_or(&node.fleet);
-        let Some(mut next) = lead.queue.next(known, &self.bodies.facts, &guard, now) else {
-            let all = node.fleet.bundles().keys();
-            let everything = planner::plan(
-                &mut planner::PlannerIndex::default(),
-                &node.fleet,
-                &self.bodies.facts,
-                &guard,
-                lead.queue.inputs(),
-                all,
-            );
-            // This check is expensive, so it is sampled.
-            let unexplained = if self.now.is_multiple_of(8) { self.unexplained(replica) } else { Vec::new() };
-            return self.check_invariants(&Occurrence::Idle { everything: &everything, unexplained: &unexplained });
-        };
-        if let Some(complaint) = next.invalid_moves.first() {
-            return self.record_violation("planner", format!("the planner made an invalid move: {complaint}"));
-        }
-        if next.entry.commands.is_empty() {
+        let misread = misread(&node.fleet, self.bug);
+        let fleet = misread.as_ref().unwrap_or(&node.fleet);
+        let Some(next) = (!lead.queue.is_empty()).then(|| lead.queue.next(fleet, &self.bodies, now)).flatten() else {
+            // The check is expensive, so it is sampled.
+            let state = (fleet.revision(), now / 60_000);
+            if self.now.is_multiple_of(4)
+                && lead.queue.is_empty()
+                && std::mem::replace(&mut lead.checked_idle, state) != state
+            {
+                let fleet = fleet.clone();
+                self.check_idle(&fleet);
+            }
             return;
-        }
-        match bug {
-            Some(Bug::SlotsIgnored) => move_all(&node.fleet, &mut next.entry),
-            Some(Bug::SuspendedMoved) => move_suspended(&node.fleet, &mut next.entry),
-            Some(Bug::BudgetIgnored) => ignore_budget(&node.fleet, &mut next.entry),
-            Some(Bug::TransfersForgotten) => drop_transfers(&mut next.entry),
-            _ => {}
-        }
+        };
+        next.bodies.into_values().for_each(|(_, body)| _ = self.bodies.add(body.to_vec()));
         lead.in_flight = Some(next.entry.encode());
         let is_slow = self.is_injecting_faults && self.rng.chance(self.odds().slow_entry);
         self.schedule(1, if is_slow { 1_500 } else { 15 }, SimEvent::Appended { replica, term });
@@ -207,8 +202,6 @@ impl World {
         self.catch_up(replica);
         let Some(node) = self.hub.node_mut(replica) else { return };
         let (index, Some(lead)) = (node.applied, &mut node.leader_state) else { return };
-        let ended = entry.commands.iter().filter(|command| is_publish_command(command)).count();
-        lead.publishing = lead.publishing.saturating_sub(ended);
         let requesters: Vec<Requester> = lead.requesters.take(&entry).into_iter().flatten().collect();
         let entry_index = applied.is_ok().then_some(index);
         match applied {
@@ -232,14 +225,6 @@ impl World {
                 self.script.answer = Some(Ok(message.clone()));
                 self.record_answer(&request, message);
             }
-        }
-    }
-
-    /// Commits an entry that was lost with its leader (planted bug only).
-    pub(super) fn commit_lost_entry(&mut self, bytes: &[u8]) {
-        if let Ok(entry) = Entry::decode(bytes) {
-            let now = Entry { parent: self.hub.committed.revision(), ..entry };
-            self.commit_entry(now.encode());
         }
     }
 
@@ -392,94 +377,12 @@ impl World {
             }
         }
     }
-
-    /// Polls the repository. Cluster declarations are published first, then bundle goals.
-    pub(super) fn poll_repository(&mut self, replica: usize, term: u64) {
-        if !self.is_leading(replica, term) {
-            return;
-        }
-        if self.script.is_active {
-            let next_tick = (self.now + 1).next_multiple_of(super::scripted::TICK_MILLIS);
-
-            self.queue.put(next_tick, SimEvent::PollRepository { replica, term });
-            return self.tick();
-        }
-        self.schedule(800, 1_200, SimEvent::PollRepository { replica, term });
-        // Suspensions expire and rollouts advance with time.
-        if !self.hub.committed.suspensions().is_empty()
-            || self.hub.committed.bundles().values().any(|bundle| bundle.rollout_needs_monitoring())
-        {
-            self.wake_hub();
-        }
-        let (clusters, commit) = (self.repo.content.clusters.clone(), self.repo.commit_number());
-        let Some(node) = self.hub.node_mut(replica) else { return };
-        let (fleet, Some(lead)) = (&node.fleet, &mut node.leader_state) else { return };
-        let is_known = lead.published == Some((commit, fleet.revision()));
-        if is_known || lead.publishing > 0 || !fleet.sources().contains_key(SOURCE) {
-            return;
-        }
-        if let Some(declare) = publish::declare(fleet, SOURCE, &clusters) {
-            lead.publishing = 1;
-            lead.push(declare);
-            return self.wake_hub();
-        }
-        let members = members(fleet);
-        let mut head = self.repo.head(&members, &mut self.bodies);
-        if self.bug == Some(Bug::GuardSkipped) {
-            head.bundles.values_mut().for_each(|wanted| wanted.guard = no_guard());
-        }
-        let unrendered = self.repo.withhold(&mut head);
-        head.gap.take_if(|_| self.bug == Some(Bug::RenderGapHidden));
-        let commands = publish::publish(fleet, &head);
-        if commands.is_empty() {
-            lead.published = Some((commit, fleet.revision()));
-            return;
-        }
-        lead.publishing = commands.len();
-        commands.into_iter().for_each(|command| lead.push(command));
-        let (commit, guards) = (head.commit, self.repo.guards());
-        self.log(|| format!("hub: publishes commit {}", commit.trim_start_matches('0')));
-        self.check_invariants(&Occurrence::Published {
-            commit: &commit,
-            guards: &guards,
-            unrendered: unrendered.as_ref(),
-        });
-        self.wake_hub();
-    }
-
-    fn hub_guard(&self) -> Guard {
-        if self.bug == Some(Bug::GuardSkipped) { no_guard() } else { Guard::default() }
-    }
-}
-
-fn is_publish_command(command: &Command) -> bool {
-    matches!(command, Command::Declare { .. } | Command::Heads(_) | Command::Goal(_) | Command::Publish(_))
-}
-
-fn no_guard() -> Guard {
-    let open = hub_desired::source::catalog::Allowance { percent: Some(100), count: None };
-    Guard { max_deleted_objects: open, max_emptied_clusters: open, protected_kinds: std::collections::BTreeSet::new() }
-}
-
-/// Clusters that can receive assignments.
-fn members(fleet: &Fleet) -> Vec<Member> {
-    let assignable = fleet.clusters().iter().filter(|(_, cluster)| cluster.is_assignable());
-    assignable
-        .map(|(name, cluster)| Member { number: cluster.number, name: name.clone(), labels: cluster.labels() })
-        .collect()
 }
 
 pub(super) fn describe_entry(entry: &Entry) -> String {
     let describe_command = |command: &Command| match command {
-        Command::Move(moves) => format!(
-            "Move {} in {:?}, permits {:?}, held {:?}, joins {:?}, steps {:?}",
-            moves.bundle, moves.clusters.0, moves.permits, moves.held, moves.fallbacks, moves.steps
-        ),
-        Command::Observe(all) => format!("Observe {:?} {:?}", all.bundles, all.items),
-        Command::Goal(part) => format!("Goal of {}: {:?} {:?}", part.bundle, part.clusters, part.pairs),
-        Command::Publish(publish) => {
-            format!("Publish {} gone {:?}", publish.commit.trim_start_matches('0'), publish.gone)
-        }
+        Command::Rows(_) => "Rows".to_owned(),
+        Command::Publish(publish) => format!("Publish {}", publish.commit.trim_start_matches('0')),
         other => format!("{other:?}"),
     };
     entry.commands.iter().map(describe_command).collect::<Vec<_>>().join("; ")

@@ -10,15 +10,17 @@ mod cut_offs;
 mod external_edits;
 pub(crate) mod freezes;
 mod hub;
+pub(crate) mod inputs;
 mod leader;
 mod lease_handover;
 mod local_commands;
 mod net;
 mod operators;
 mod phases;
+mod polling;
+mod replica;
 mod request_counts;
 mod rollout_actions;
-pub(crate) mod rollout_monitor;
 mod scripted;
 mod spoke_shell;
 mod stages;
@@ -38,7 +40,6 @@ use crate::Rng;
 use crate::bodies::Bodies;
 use crate::bug::Bug;
 use crate::counts::Counts;
-use crate::exemptions::Exemptions;
 use crate::history::History;
 use crate::invariants::{self, Context, Invariant, Occurrence, Violation};
 use crate::queue::Queue;
@@ -109,10 +110,6 @@ enum SimEvent {
     Appended {
         replica: usize,
         term: u64,
-    },
-    /// A lost entry is committed late (planted bug only).
-    CommitLostEntry {
-        bytes: Vec<u8>,
     },
     PollRepository {
         replica: usize,
@@ -276,6 +273,7 @@ pub struct World {
     bug: Option<Bug>,
     bodies: Bodies,
     repo: Repo,
+    findings: polling::SharedFindings,
     hub: hub::Hub,
     sites: BTreeMap<String, Site>,
     streams: BTreeMap<u64, net::Stream>,
@@ -284,7 +282,6 @@ pub struct World {
     operators: operators::Operators,
     histories: BTreeMap<String, History>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
-    pub(crate) exemptions: Exemptions,
     violation: Option<Violation>,
     /// Whether faults and random commits are being injected.
     is_injecting_faults: bool,
@@ -312,6 +309,7 @@ impl World {
             queue: Queue::new(),
             bug,
             bodies: Bodies::default(),
+            findings: polling::SharedFindings::default(),
             hub: hub::Hub::new(seed),
             sites: BTreeMap::new(),
             streams: BTreeMap::new(),
@@ -320,7 +318,6 @@ impl World {
             operators: operators::Operators::default(),
             histories: BTreeMap::new(),
             invariants: invariants::all(),
-            exemptions: Exemptions::default(),
             violation: None,
             is_injecting_faults: true,
             has_freezes: seed >= freezes::FIRST_FREEZE_SEED,
@@ -378,7 +375,6 @@ impl World {
             SimEvent::CommandResult { requester: asker, entry_index: done } => self.deliver_command_result(asker, done),
             SimEvent::Propose { replica, term } => self.propose_next_entry(replica, term),
             SimEvent::Appended { replica, term } => self.commit_in_flight(replica, term),
-            SimEvent::CommitLostEntry { bytes } => self.commit_lost_entry(&bytes),
             SimEvent::PollRepository { replica, term } => self.poll_repository(replica, term),
             SimEvent::RetryNacked => self.retry_nacked(),
             SimEvent::DeliverToHub { stream, message } => self.deliver_to_hub(stream, *message),
@@ -418,14 +414,11 @@ impl World {
         if self.violation.is_some() {
             return;
         }
-        let leader = self.hub.leader().and_then(|leader| self.hub.node(leader)?.leader_state.as_ref());
         let context = Context {
             now_millis: self.now,
             bodies: &self.bodies,
             ledgers: &self.histories,
             catalog: self.script.source.catalog(),
-            connectivity: leader.map(|lead| &lead.queue.inputs().connectivity),
-            exemptions: &self.exemptions,
         };
         for invariant in &mut self.invariants {
             if let Err(message) = invariant.see(occurrence, &context) {

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::planner::guard;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, Token};
+use hub_delivery::held_digest;
 use proto_model::suspend::CLUSTER;
 use proto_model::{Digest, Identity, Sync};
 
@@ -25,7 +25,7 @@ pub(super) struct Operators {
     pub(super) suspects: BTreeSet<String>,
     /// The number of join tokens created.
     tokens: u64,
-    /// Whether they promote commits by name and deploy hotfixes.
+    /// Whether the bundles are the stages of a pipeline.
     pub(super) promotes: bool,
 }
 
@@ -87,6 +87,9 @@ impl World {
         let Some(fleet) = replica_node.map(|node| node.fleet.clone()) else { return };
         if fleet.recovery().is_some() && (!self.is_injecting_faults || self.rng.chance(300)) {
             self.submit_operator_request(Event::HubResumed, OperatorAction::ResumeHub);
+        }
+        if !self.is_injecting_faults || self.rng.chance(300) {
+            self.repo.fix_names(&self.take_findings().defects);
         }
         self.approve(&fleet);
         self.act_on_freezes(&fleet);
@@ -223,22 +226,17 @@ impl World {
 
     /// Approves deletions that the guard holds: sometimes during fault injection, and always afterwards.
     fn approve(&mut self, fleet: &Fleet) {
-        for (name, bundle) in fleet.bundles() {
-            let moves = guard::held(fleet, bundle);
-            if moves.is_empty() || (self.is_injecting_faults && !self.rng.chance(300)) {
+        for (name, _) in fleet.bundles() {
+            let held = self.held_deletions(fleet, name);
+            if held.is_empty() {
                 continue;
             }
-            for (cluster, _) in &moves {
-                self.check_invariants(&Occurrence::Approved {
-                    bundle: name,
-                    cluster: *cluster,
-                    goal: fleet.goal(bundle, *cluster),
-                });
+            self.counts.event(Event::Held);
+            if !self.is_injecting_faults || self.rng.chance(300) {
+                self.check_invariants(&Occurrence::Approved(&held));
+                let action = OperatorAction::ApproveDeletions { bundle: name.to_owned(), shown: held_digest(&held) };
+                self.submit_operator_request(Event::Approved, action);
             }
-            self.submit_operator_request(
-                Event::Approved,
-                OperatorAction::ApproveDeletions { bundle: name.clone(), shown: guard::held_digest(&moves) },
-            );
         }
     }
 
@@ -270,7 +268,7 @@ impl World {
             let bundle = (scope != CLUSTER).then_some(scope);
             return self.submit_operator_request(Event::Resumed, OperatorAction::Resume { cluster, bundle });
         }
-        let bundles: Vec<String> = fleet.bundles().keys().cloned().collect();
+        let bundles: Vec<String> = fleet.bundles().map(|(name, _)| name.to_owned()).collect();
         let bundle = self.rng.pick(&bundles).cloned().filter(|_| self.rng.chance(700));
         let span_millis = self.rng.between(500, 15_000);
         self.submit_operator_request(
@@ -290,6 +288,7 @@ impl World {
             actor: "ann".into(),
             reason: "it is meant".into(),
             action,
+            answer: None,
         };
         self.counts.event(event);
         self.log(|| format!("operator: {:?}", act.action));

@@ -1,7 +1,6 @@
 //! A world without random faults, commits or operators, which a [team](crate::team) drives step by step. It records
 //! the events that the [checker](crate::guarantees) may see.
 
-mod assignments;
 mod backfill;
 mod commands;
 mod metrics;
@@ -15,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::prepull::PrepullScheduler;
 use hub_core::state::command::Command;
-use hub_core::state::rollout::State;
 
 use super::World;
 use crate::guarantees::event::{Event, Record, Workload};
@@ -36,7 +34,6 @@ pub(super) struct Script {
     pub(super) is_active: bool,
     setup: Setup,
     records: Vec<Record>,
-    assignments: assignments::Assignments,
     pub(super) source: publisher::Source,
     pub(super) offline: BTreeSet<Cluster>,
     suspended_on_site: BTreeSet<Cluster>,
@@ -111,20 +108,12 @@ impl World {
     pub(super) fn tick(&mut self) {
         let fleet = &self.hub.committed;
         let is_changed = std::mem::replace(&mut self.script.ticked_revision, fleet.revision()) != fleet.revision();
-        let mut rollouts = fleet.bundles().values().filter_map(|bundle| bundle.rollout.as_ref());
-        let has_timer = rollouts.any(|rollout| {
-            !rollout.passed_gates.is_empty()
-                || rollout.in_flight() > 0
-                || !rollout.catch_ups.updating().is_empty()
-                || rollout.state == State::Running && !rollout.is_awaiting_approval()
-        });
+        let has_timer = self.leader_state().is_some_and(|lead| lead.queue.is_timing());
         let is_due = has_timer
             || self.script.setup.has_windows && self.now % 60_000 == 40_000
             || !self.script.offline.is_empty()
             || fleet.freezes().values().any(|freeze| freeze.is_active());
-        if is_changed {
-            self.serve_backfills();
-        }
+        self.serve_backfills();
         self.measure_gates();
         self.poll_prepulls();
         let has_commands = self.leader_state().is_some_and(|lead| lead.has_commands());
@@ -146,14 +135,14 @@ impl World {
             return self.record_violation("liveness", "the hub has no leader".into());
         };
         commands.into_iter().for_each(|command| lead.push(command));
+        self.await_commands();
+    }
+
+    fn await_commands(&mut self) {
         self.wake_hub();
         while self.violation.is_none() && self.leader_state().is_some_and(|lead| lead.has_commands()) {
             self.run_for(1);
         }
-    }
-
-    fn leader_state(&self) -> Option<&super::leader::LeaderState> {
-        self.hub.node(self.hub.leader()?)?.leader_state.as_ref()
     }
 
     pub(crate) fn back_up(&mut self) -> Option<()> {
@@ -182,6 +171,7 @@ impl World {
             }
         }
         self.run_for(START_MILLIS);
+        self.publish_unplaced();
         Some(())
     }
 }

@@ -1,16 +1,6 @@
-//! The workload with stages, and the operators' promotions and hotfixes.
-
-use hub_core::state::Fleet;
-use hub_core::state::command::{OperatorAction, RolloutAction};
-use proto_model::Digest;
+//! The workload with stages.
 
 use super::World;
-use crate::counts::Event;
-use crate::invariants::liveness;
-
-/// A random pipeline can have a stage without clusters, or one that needs an object which a later stage still owns. After
-/// this time, operators deploy the head as a hotfix.
-const HOTFIX_AFTER_MILLIS: u64 = 300_000;
 
 impl World {
     /// A world without faults or random commits, whose stages `b0`, `b1` and so on have these soak times.
@@ -33,34 +23,5 @@ impl World {
     pub fn release(&mut self) -> String {
         self.repo.release();
         self.repo.commit_id()
-    }
-
-    pub(super) fn act_on_stages(&mut self, fleet: &Fleet) {
-        if !self.operators.promotes {
-            return;
-        }
-        if self.is_injecting_faults && self.rng.chance(200) {
-            self.release();
-        }
-        for (name, bundle) in fleet.bundles() {
-            let Some(stage) = bundle.goals.stage().as_ref().filter(|stage| stage.from.is_some()) else { continue };
-            let action = if self.is_injecting_faults {
-                let commit = self.rng.pick(&stage.candidates).map(|one| one.commit().to_owned()).unwrap_or_default();
-                match self.rng.below(100) {
-                    0..=14 => RolloutAction::Promote { commit, wave: None },
-                    15..=18 => RolloutAction::Hotfix { commit },
-                    _ => continue,
-                }
-            } else if self.now > HOTFIX_AFTER_MILLIS
-                && (stage.waiting().next().is_some() || bundle.is_withdrawn())
-                && !liveness::unsettled(self).is_empty()
-            {
-                RolloutAction::Hotfix { commit: self.repo.commit_id() }
-            } else {
-                continue;
-            };
-            let action = OperatorAction::Rollout { bundle: name.clone(), goal: Digest::default(), action };
-            self.submit_operator_request(Event::RolloutAction, action);
-        }
     }
 }

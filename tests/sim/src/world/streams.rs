@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use hub_core::bodies::Bodies as _;
 use hub_core::state::SessionId;
 use hub_core::state::command::Command;
 use hub_core::sync::admission::{self, Denied, MacVerifier};
@@ -35,7 +36,7 @@ pub(super) struct HubStream {
 
 #[derive(Debug)]
 pub(super) enum Stage {
-    /// The Attach command is not yet committed.
+    /// The Attach command, or the spoke's mode, is not yet committed.
     Attaching(Box<Hello>),
     Open(Box<Session>),
 }
@@ -103,7 +104,7 @@ impl World {
                 self.hub_closes(stream);
             }
             Some(SessionEvent::ResyncItem(recount)) => self.receive_recount(stream, recount),
-            Some(SessionEvent::ResyncComplete(returned)) => self.finish_recount(stream, returned),
+            Some(SessionEvent::ResyncComplete(suspensions)) => self.finish_recount(stream, suspensions),
             Some(
                 SessionEvent::Acked(_)
                 | SessionEvent::Fields(_)
@@ -193,6 +194,9 @@ impl World {
         match &mut served.state {
             Stage::Attaching(hello) => {
                 let hello = hello.clone();
+                if let Some(mode) = node.fleet.mode_of_spoke(&served.cluster, served.session, hello.is_observing) {
+                    return self.submit_command(stream, mode, true);
+                }
                 self.open(stream, &hello);
                 self.store_spoke_rules();
             }
@@ -229,9 +233,7 @@ impl World {
             Ok(_) => return self.refuse(stream, &cluster, Refusal::Displaced),
             Err(refusal) => return self.refuse(stream, &cluster, refusal),
         };
-        let thawed = (self.bug == Some(Bug::ParkedSent)).then(|| super::freezes::thawed(&node.fleet));
-        let target =
-            Target::of(thawed.as_ref().unwrap_or(&node.fleet), known, |digest| self.bodies.facts.variables(digest));
+        let target = Target::of(&node.fleet, known, |digest| self.bodies.variable_table(digest));
         let target = target.filter(|_| node.fleet.is_resynced(known));
         let reports = node.reports.entry(cluster.clone()).or_default();
         if reports_digest(reports.values()) != hello.reports_digest {
@@ -315,7 +317,7 @@ impl World {
         }
         node.fleet.suspensions_to_send(&cluster).iter().for_each(|all| session.suspend(all));
         node.fleet.clusters().get(&cluster).into_iter().for_each(|known| session.follow_rollouts(&node.fleet, known));
-        let target = session.next_target(&node.fleet, known, |digest| self.bodies.facts.variables(digest));
+        let target = session.next_target(&node.fleet, known, |digest| self.bodies.variable_table(digest));
         if let Some(target) = target.filter(|_| node.fleet.is_resynced(known)) {
             session.retarget(target);
         }
@@ -332,7 +334,7 @@ impl World {
             let Some(served) = node.streams.get_mut(&stream) else { return };
             let Stage::Open(session) = &mut served.state else { return };
             let cluster = served.cluster.clone();
-            let Some(item) = session.next(&self.bodies.facts) else { return };
+            let Some(item) = session.next(&self.bodies.library()) else { return };
             let token = session_token(&cluster, served.session);
             let message = match item {
                 Item::Welcome { want_holding, want_reports, want_recount } => {
@@ -347,8 +349,7 @@ impl World {
                     }
                     ToSpoke::Delta(delta)
                 }
-                Item::Receipts(issued) => super::backup::as_sealed(*issued),
-                Item::ReceiptRequest => ToSpoke::ReceiptRequest,
+                Item::SuspensionRequest => ToSpoke::ReceiptRequest,
                 Item::Notice(notice) => ToSpoke::RolloutNotice(notice),
                 Item::Suspensions(all) => ToSpoke::Suspensions(remaining_suspensions(&all, now)),
                 Item::Refused(refusal) => ToSpoke::Refused(refusal),
@@ -369,7 +370,7 @@ impl World {
         let Stage::Open(session) = &served.state else { return };
         let known = node.fleet.clusters().get(&served.cluster);
         let Some(known) = known.filter(|known| known.leaving.is_some()) else { return };
-        if session.holds(&node.fleet.fence(known)) && node.fleet.delivery().bundles_in(known).is_empty() {
+        if session.holds(&node.fleet.fence(known)) && !node.fleet.delivery().has_entries(known.number) {
             served.has_proposed_left = true;
             let cluster = served.cluster.clone();
             self.submit_command(stream, Command::Left { cluster }, true);

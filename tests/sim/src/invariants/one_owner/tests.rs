@@ -80,14 +80,8 @@ impl Script {
     }
 
     fn see(&mut self, seen: &Occurrence<'_>) -> Result<(), String> {
-        let context = Context {
-            now_millis: self.now_millis,
-            bodies: &self.bodies,
-            ledgers: &self.ledgers,
-            catalog: None,
-            connectivity: None,
-            exemptions: &crate::exemptions::Exemptions::default(),
-        };
+        let context =
+            Context { now_millis: self.now_millis, bodies: &self.bodies, ledgers: &self.ledgers, catalog: None };
         self.invariant.see(seen, &context)
     }
 

@@ -1,17 +1,14 @@
 //! Turns an operator's command into a log command, with the checks that the CLI and the server make.
 
-use hub_core::planner::rollout::WaveState;
-use hub_core::planner::{self, guard};
-use hub_core::state::CommandResult;
+use hub_core::decisions::operator::awaits_resume;
 use hub_core::state::command::{Command as LogCommand, FreezeAction, OperatorAction, OperatorRequest, RolloutAction};
-use hub_core::state::rollout::State;
+use hub_core::state::{CommandResult, Fleet};
+use hub_delivery::held_digest;
 use hub_desired::source::catalog::spec::FreezeSpec;
-use hub_views::status::{self, StatusSource};
 
-use super::views::Replica;
 use crate::guarantees::command::{Command, Verb};
 use crate::guarantees::event::{Event, Exchange};
-use crate::guarantees::git::commit_id;
+use crate::guarantees::git::{commit_id, commit_number};
 use crate::invariants::Occurrence;
 use crate::repo::SOURCE;
 use crate::team::files;
@@ -23,21 +20,16 @@ pub(super) const DAY_MILLIS: u64 = 86_400_000;
 impl World {
     /// Runs and records a command, and returns whether the hub accepted it.
     pub(crate) fn run_command(&mut self, command: Command, is_suggested: bool) -> bool {
-        let mut rollout = match &command {
-            Command::Steer { verb: Verb::Abort, bundle } => self.describe_rollout(bundle),
-            _ => None,
-        };
+        let before = self.hub.committed.clone();
         let answer = self.operator_action(&command).and_then(|action| self.request(action));
-        if let Command::Steer { bundle, .. } = &command {
-            rollout = rollout.or_else(|| self.describe_rollout(bundle));
-        }
         let is_accepted = answer.is_ok();
+        let commit = commit_acted_on(&before, &self.hub.committed);
         self.record(Event::Answered(Exchange {
             command,
             operator: self.script.operator,
             answer,
             is_suggested,
-            rollout,
+            commit,
         }));
         is_accepted
     }
@@ -61,14 +53,8 @@ impl World {
 
     pub(super) fn request(&mut self, action: OperatorAction) -> Result<String, String> {
         let request = format!("request-{}", self.now);
-        let warning = match &action {
-            OperatorAction::Rollout { bundle, action, .. } => {
-                status::action_warning(&self.hub.committed, bundle, action)
-            }
-            _ => None,
-        };
         if let OperatorAction::ApproveDeletions { bundle, .. } = &action {
-            self.announce_approved_deletions(bundle);
+            self.check_invariants(&Occurrence::Approved(&self.held_deletions(&self.hub.committed, bundle)));
         }
         self.script.answer = None;
         self.commit_commands([LogCommand::Operator(OperatorRequest {
@@ -77,17 +63,10 @@ impl World {
             actor: format!("user:operator-{}", self.script.operator),
             reason: "planned".into(),
             action,
+            answer: None,
         })]);
         let stored = self.script.answer.take().ok_or("the hub did not answer")??;
-        Ok(CommandResult::decode(&stored).message + &warning.map(|text| format!("; {text}")).unwrap_or_default())
-    }
-
-    fn announce_approved_deletions(&mut self, name: &str) {
-        let fleet = self.hub.committed.clone();
-        let Some(bundle) = fleet.bundles().get(name) else { return };
-        for (cluster, _) in guard::held(&fleet, bundle) {
-            self.check_invariants(&Occurrence::Approved { bundle: name, cluster, goal: fleet.goal(bundle, cluster) });
-        }
+        Ok(CommandResult::decode(&stored).message)
     }
 
     pub(crate) fn operator_freezes(&self) -> Vec<String> {
@@ -114,38 +93,24 @@ impl World {
         })
     }
 
-    fn steer(&self, name: String, verb: Verb) -> Result<OperatorAction, String> {
+    fn steer(&self, bundle: String, verb: Verb) -> Result<OperatorAction, String> {
         let fleet = &self.hub.committed;
-        let bundle = fleet.bundles().get(&name).ok_or("bundle not found")?;
-        let is_running = bundle.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Running);
         let action = match verb {
             Verb::ApproveDeletions => {
-                let held = Some(guard::held(fleet, bundle)).filter(|held| !held.is_empty());
-                let shown = guard::held_digest(&held.ok_or("the deletion guard holds nothing")?);
-                return Ok(OperatorAction::ApproveDeletions { bundle: name, shown });
+                let shown = held_digest(&self.held_deletions(fleet, &bundle));
+                return Ok(OperatorAction::ApproveDeletions { bundle, shown });
             }
             Verb::ExpediteThroughFreeze => {
-                return Ok(OperatorAction::Freeze(FreezeAction::Expedite {
-                    goal: fleet.delivery().goal_digest(bundle),
-                    bundle: name,
-                }));
+                return Ok(OperatorAction::Freeze(FreezeAction::Expedite { bundle, goal: None }));
             }
-            Verb::RollBack(commit) => {
-                let to = fleet.find_rollback_target(bundle, &commit.map(commit_id).unwrap_or_default())?;
-                planner::check_rollback(fleet, &Replica(self), bundle, &to)?;
-                RolloutAction::RollBack { to }
-            }
+            Verb::RollBack(commit) => RolloutAction::RollBack { to: commit.map(commit_id) },
             Verb::Unpin => RolloutAction::Unpin,
             Verb::Hotfix(commit) => RolloutAction::Hotfix { commit: commit_id(commit) },
-            Verb::Approve { commit: Some(commit), wave } if bundle.goals.promoted_from().is_some() => {
-                RolloutAction::Promote { commit: commit_id(commit), wave }
-            }
-            _ if bundle.rollout.is_none() => return Err("the bundle has no rollout".into()),
-            Verb::Approve { commit, wave } => {
-                RolloutAction::Approve { wave: self.wave_to_approve(&name, commit, wave)? }
-            }
-            Verb::Resume if is_running && !Replica(self).planner_inputs().connectivity.is_impaired => {
-                return Err("the rollout is already running".into());
+            Verb::Approve { commit, wave } => RolloutAction::Approve { commit: commit.map(commit_id), wave },
+            Verb::Resume
+                if !awaits_resume(fleet.delivery(), &bundle) && !self.planner_inputs().connectivity.is_impaired =>
+            {
+                return Err("nothing waits for a resume".into());
             }
             Verb::Resume => RolloutAction::Resume,
             Verb::Pause => RolloutAction::Pause,
@@ -155,20 +120,16 @@ impl World {
             Verb::Supersede => RolloutAction::Supersede,
             Verb::Expedite => RolloutAction::Expedite,
         };
-        Ok(OperatorAction::Rollout { goal: fleet.action_digest(bundle, &action), bundle: name, action })
+        Ok(OperatorAction::Rollout { bundle, goal: None, action })
     }
+}
 
-    /// The CLI approves only a wave that `rollout describe` lists.
-    fn wave_to_approve(&self, name: &str, commit: Option<usize>, requested: Option<u32>) -> Result<u32, String> {
-        let view = status::rollouts(&self.hub.committed, &Replica(self), &[name.to_owned()]).pop();
-        let view = view.ok_or("the bundle has no rollout")?;
-        if commit.is_some_and(|commit| commit_id(commit) != view.rollout.commit) {
-            return Err(format!("the rollout is deploying commit {:.4}", view.rollout.commit));
-        }
-        let selected = view.waves.iter().find(|wave| match requested {
-            Some(index) => wave.wave == index && wave.state != WaveState::Done,
-            None => wave.state == WaveState::Approval,
-        });
-        Ok(selected.ok_or("no such wave is waiting for approval")?.wave)
-    }
+/// The commit of the release that has got an approval or another decision.
+fn commit_acted_on(before: &Fleet, after: &Fleet) -> Option<usize> {
+    let mut all =
+        after.delivery().records.iter().flat_map(|(app, record)| record.releases.iter().map(move |own| (app, own)));
+    let (_, (_, notes)) = all.find(|(app, (number, notes))| {
+        before.delivery().records.get(*app).and_then(|record| record.releases.get(*number)) != Some(notes)
+    })?;
+    commit_number(&notes.commit)
 }

@@ -33,7 +33,8 @@ impl World {
         let Some(lead) = self.leader_state().filter(|_| self.script.setup.has_metric_gates) else { return };
         let now_millis = lead.queue.inputs().now_millis;
         for check in self.script.metrics.scheduler.due(&self.hub.committed, now_millis) {
-            let measurements: Vec<Measurement> = check.gates.iter().map(|gate| self.measure(&gate.query)).collect();
+            let measurements: Vec<Measurement> =
+                check.gates.iter().map(|(_, gate)| self.measure(&gate.query)).collect();
             let result = self.script.metrics.scheduler.finish(&self.hub.committed, check, &measurements);
             if let Some(result) = result {
                 self.push_command(Command::MetricGate(result));

@@ -1,6 +1,5 @@
 //! Finds the notifications about the present moment, on a copy of the hub's state.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use hub_core::state::command::{Command, Entry};
@@ -10,10 +9,9 @@ use hub_desired::source::tree::{File, Mode, Snapshot};
 use hub_views::notifications::{Scan, Subscriptions, scan};
 use proto_model::Digest;
 
-use super::views::{Replica, short_name};
-use crate::guarantees::event::Notification;
 use crate::guarantees::git::commit_id;
 use crate::world::World;
+use crate::world::replica::Replica;
 
 static SUBSCRIPTIONS: LazyLock<Subscriptions> = LazyLock::new(|| {
     let documents = [
@@ -34,31 +32,16 @@ static SUBSCRIPTIONS: LazyLock<Subscriptions> = LazyLock::new(|| {
 });
 
 impl World {
-    /// The newest event of each bundle's current rollout, and whether the head's commit status is a success.
-    pub(super) fn due_notifications(&self) -> (Vec<Notification>, Option<bool>) {
-        let mut events = BTreeMap::new();
-        let mut is_green = None;
-        for change in self.unreported_changes().unwrap_or_default() {
-            let Change::Queue(message, _) = change else { continue };
-            match message.subject {
-                Subject::Rollout { event, bundle, number } => {
-                    let rollout = self.hub.committed.bundles().get(&bundle).and_then(|known| known.rollout.as_ref());
-                    if rollout.is_some_and(|current| current.number == number) {
-                        let sent = Notification {
-                            bundle: short_name(&bundle).into(),
-                            event: format!("{event:?}"),
-                            text: message.text,
-                        };
-                        events.insert(bundle, sent);
-                    }
-                }
-                Subject::Status { state, .. } if message.commit == commit_id(self.script.source.head.number) => {
-                    is_green = Some(state == StatusState::Success)
-                }
-                _ => {}
-            }
-        }
-        (events.into_values().collect(), is_green)
+    /// Whether the commit status of the head would be a success; `None` while the hub sends none.
+    pub(super) fn is_commit_green(&self) -> Option<bool> {
+        let head = commit_id(self.script.source.head.number);
+        self.unreported_changes()?.into_iter().rev().find_map(|change| match change {
+            Change::Queue(message, _) if message.commit == head => match message.subject {
+                Subject::Status { state, .. } => Some(state == StatusState::Success),
+                _ => None,
+            },
+            _ => None,
+        })
     }
 
     /// A first scan reports nothing from the past, so it only marks the source as known.

@@ -27,7 +27,7 @@ impl World {
             return;
         }
         let Some(inputs) = self.leader_state().map(|lead| lead.queue.inputs().clone()) else { return };
-        for check in self.script.prepulls.scheduler.due(&self.hub.committed, &inputs, self.now) {
+        for check in self.script.prepulls.scheduler.due(&self.hub.committed, self.bodies.library(), &inputs, self.now) {
             let progress = self.pull(&check).unwrap_or_default();
             self.script.prepulls.scheduler.finish(&self.hub.committed, &check, Ok(progress), self.now);
         }

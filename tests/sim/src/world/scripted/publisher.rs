@@ -5,21 +5,20 @@ use std::sync::Arc;
 
 use hub_core::leader::freezes;
 use hub_core::per_cluster::PerClusterPlan;
-use hub_core::publish::{self, BundleUpdate, DesiredBundle, Head};
-use hub_core::state::backfill::BackfillRequest;
-use hub_core::state::command::{Command, OperatorAction};
+use hub_core::publish;
+use hub_core::state::command::{Command, OperatorAction, Publish};
+use hub_delivery::{Desired, NewBodies, Origin, SourceGoals};
 use hub_desired::desired::{
-    self, BundleGoals, ClusterFacts, GoalCache, Goals, Inputs, PreviousGoals, Purpose, RenderInput, RenderPlan,
-    Renderings, SharedDeclarations, SourceRecipes, Tools,
+    self, ClusterFacts, GoalCache, Goals, Inputs, PreviousGoals, Purpose, RenderInput, RenderPlan, Renderings,
+    SharedDeclarations, SourceRecipes, Tools,
 };
-use hub_desired::goal::Pair;
 use hub_desired::source::catalog::{self, Catalog, Guard};
 use hub_desired::source::tree::{File, Mode, Snapshot, is_declaration};
 use hub_views::status::HeadDefects;
 use proto_model::Digest;
 
 use crate::guarantees::event::Event;
-use crate::guarantees::git::{App, Cluster, Commit, commit_id, commit_number};
+use crate::guarantees::git::{Cluster, Commit, commit_id, commit_number};
 use crate::repo::SOURCE;
 use crate::team::files::files;
 use crate::world::World;
@@ -27,22 +26,19 @@ use crate::world::World;
 #[derive(Debug, Default)]
 pub(in crate::world) struct Source {
     pub(super) head: Rc<Commit>,
-    pub(super) defects: HeadDefects,
+    pub(in crate::world) defects: HeadDefects,
     /// Indexed by commit number.
     pub(super) commits: Vec<Rc<ParsedCommit>>,
     parsed_files: catalog::Cache,
     pub(super) renderings: Renderings,
-    /// The requests that were last served.
-    pub(super) backfills: Vec<BackfillRequest>,
+
     /// The clusters for which goals were last computed.
     clusters: Vec<ClusterFacts>,
     computed: Option<Computed>,
     /// The cluster whose late values are not checked for now.
-    delayed: Option<Cluster>,
+    pub(super) delayed: Option<Cluster>,
     /// How often the hub has begun to render the same files differently.
     renderer_changes: u32,
-    /// Whether neither Git nor the clusters have changed since the last time.
-    has_new_renderer: bool,
 }
 
 /// The inputs of the last goals.
@@ -83,7 +79,7 @@ impl World {
         let recipes = desired::source_recipes(&parsed.catalog, &snapshot, "1.33".into());
         let error = parsed.defects.iter().chain(&recipes.defects).find(|defect| !defect.note).cloned();
         source.head = commit;
-        source.has_new_renderer = false;
+
         source.commits.push(Rc::new(ParsedCommit { snapshot, catalog: parsed.catalog, recipes }));
         match error {
             Some(defect) => self.record_violation("repository", format!("{defect:?}")),
@@ -93,15 +89,8 @@ impl World {
 
     pub(super) fn publish_if_clusters_changed(&mut self) {
         if self.assignable_clusters() != self.script.source.clusters {
-            self.script.source.has_new_renderer = false;
             self.publish_head();
         }
-    }
-
-    /// A head that the backup does not have is an edit, however it is rendered.
-    pub(super) fn publish_after_restore(&mut self) {
-        self.script.source.has_new_renderer &= self.is_head_accepted();
-        self.publish_head();
     }
 
     pub(super) fn publish_head(&mut self) {
@@ -123,12 +112,24 @@ impl World {
         self.commit_commands(freezes::removals(&self.hub.committed, &parsed.catalog));
     }
 
+    /// The restored hub has none of the lost one's goals.
+    pub(super) fn publish_after_restore(&mut self) {
+        self.script.source.computed = None;
+        self.publish_head();
+    }
+
+    /// Publishes again if a spoke has brought a bundle that the restored hub did not know.
+    pub(crate) fn publish_unplaced(&mut self) {
+        if self.hub.committed.bundles().any(|(_, bundle)| bundle.spec.home.is_none()) {
+            self.publish_head();
+        }
+    }
+
     /// Renders every Deployment with another annotation from now on, as after an upgrade of the hub or of Helm.
     pub(crate) fn change_rendering(&mut self) {
-        let is_head_accepted = self.is_head_accepted();
         let source = &mut self.script.source;
         source.renderer_changes += 1;
-        source.has_new_renderer = is_head_accepted;
+
         source.renderings = Renderings::default();
         source.computed = None;
         self.record(Event::RenderingChanged);
@@ -141,49 +142,30 @@ impl World {
 
     /// Returns the renderings that are missing.
     fn publish_goals(&mut self, parsed: &Rc<ParsedCommit>) -> Vec<RenderInput> {
-        let (goals, mut commands) = self.compute_goals(parsed);
-        let source = &self.script.source;
-        let head = Head {
+        let mut goals = self.compute_goals(parsed);
+        let (commit, source) = (&parsed.snapshot.commit, &mut self.script.source);
+        let publish = Publish {
             source: SOURCE.into(),
-            commit: parsed.snapshot.commit.clone(),
-            catalog: Digest::of(parsed.snapshot.commit.as_bytes()),
+            commit: commit.clone(),
+            catalog: Digest::of(commit.as_bytes()),
             defects: Digest::of(format!("{:?}", goals.defects).as_bytes()),
             gap: goals.gap(&parsed.catalog, &source.clusters),
-            held: goals.held.into_keys().chain(goals.awaited.into_keys()).chain(goals.unchanged.clone()).collect(),
-            bundles: goals.bundles,
-            unchanged: goals.unchanged,
+            ..Publish::default()
         };
-        let HeadDefects { defects, earlier, .. } = std::mem::take(&mut self.script.source.defects);
-        let earlier = publish::earlier_heads(&self.hub.committed, SOURCE, &head.commit, &defects, earlier);
-        self.script.source.defects = HeadDefects { defects: goals.defects, earlier, ..HeadDefects::default() };
-        commands.extend(publish::publish_updates(&self.hub.committed, head));
-        if let Some(Command::Publish(publish)) = commands.last_mut() {
-            let head = &self.script.source.head;
-            let removed = Vec::from_iter((0..head.number).filter(|number| !head.includes(*number)).map(commit_id));
-            publish::add_removed_commits(publish, &self.hub.committed, &removed);
+        let (missing, mut defects) = (std::mem::take(&mut goals.missing), std::mem::take(&mut goals.defects));
+        let before = std::mem::take(&mut source.defects);
+        let earlier = publish::earlier_heads(&self.hub.committed, SOURCE, commit, &before.defects, before.earlier);
+        let removed_commits =
+            (0..source.head.number).filter(|number| !source.head.includes(*number)).map(commit_id).collect();
+        let publication =
+            self.publication(SourceGoals { removed_commits, ..SourceGoals::new(goals, &parsed.catalog) }.into());
+        if let Some(lead) = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()) {
+            lead.push_publication(publish, publication);
         }
-        let policies = self.image_policies().unwrap_or_default();
-        let heads = commands.iter_mut().flat_map(Command::bundle_heads_mut);
-        heads
-            .filter(|head| head.bundle.contains(App::Web.name()))
-            .for_each(|head| head.image_policies.clone_from(&policies));
-        self.commit_commands(commands);
-        goals.missing
-    }
-
-    /// The ImagePolicies that have changed `web` since the accepted head; `None` if a person has too.
-    fn image_policies(&self) -> Option<std::collections::BTreeSet<String>> {
-        let head = &self.script.source.head;
-        let accepted = commit_number(&self.hub.committed.sources().get(SOURCE)?.head.as_ref()?.commit)?;
-        let branch = Vec::from_iter(self.script.records.iter().filter_map(|record| match &record.event {
-            Event::Pushed(commit) if head.includes(commit.number) => Some(commit),
-            _ => None,
-        }));
-        let steps = branch.iter().zip(branch.iter().skip(1));
-        let published = steps.filter(|(_, commit)| commit.number > accepted || commit.number == head.number);
-        let changes =
-            published.filter(|(parent, commit)| parent.tree.content(App::Web) != commit.tree.content(App::Web));
-        changes.map(|(_, commit)| Some(format!("{:?}", commit.updated_image?))).collect()
+        self.await_commands();
+        defects.extend(self.take_findings().describe(&parsed.catalog, &defects));
+        self.script.source.defects = HeadDefects { defects, earlier };
+        missing
     }
 
     fn is_head_accepted(&self) -> bool {
@@ -209,8 +191,7 @@ impl World {
         assignable.map(|(name, cluster)| publish::cluster_facts(name, cluster)).collect()
     }
 
-    /// With the fills that precede their publish.
-    fn compute_goals(&mut self, parsed: &Rc<ParsedCommit>) -> (Goals<BundleUpdate>, Vec<Command>) {
+    fn compute_goals(&mut self, parsed: &Rc<ParsedCommit>) -> Goals<Desired> {
         let inputs = Inputs {
             catalog: &parsed.catalog,
             common: &SharedDeclarations::of([&parsed.catalog]),
@@ -232,19 +213,22 @@ impl World {
             inputs: Inputs { catalog: &parsed.catalog, common, source_recipes: &parsed.recipes, clusters, ..inputs },
             cache,
         });
-        let is_rerendering = self.script.source.has_new_renderer;
-        let mut goals = desired::goals_after(inputs, &Guard::default(), last, |name, mut goal| {
-            let per_cluster = std::mem::take(&mut goal.per_cluster);
-            let desired = self.store_goal(goal);
+        // Without an earlier computation, the hub has been upgraded or restored.
+        let origin = if last.is_none() && self.is_head_accepted() { Origin::Inherited } else { Origin::Commit };
+        let is_edited = last.is_none() || !self.is_head_accepted();
+        let mut bodies = NewBodies::new();
+        let mut goals = desired::goals_after(inputs, &Guard::default(), last, |name, goal| {
+            let per_cluster = goal.per_cluster.clone();
+            let mut desired = Desired::new(self.hub.committed.delivery(), &parsed.catalog, name, goal, &mut bodies);
+            desired.inputs = hub_delivery::Inputs { is_edited, origin };
             plan.add(name, &desired, &per_cluster);
-            BundleUpdate::new(plan.fleet(), name, &desired)
-                .with_late_checks(per_cluster.has_late_checks)
-                .with_edit(plan.fleet(), !is_rerendering)
+            desired
         });
-        let (fills, _) = plan.finish(&mut goals);
+        plan.finish(&mut goals);
+        bodies.into_values().for_each(|(_, body)| _ = self.bodies.add(body));
         let clusters = inputs.clusters.to_vec();
         self.script.source.computed = Some(Computed { parsed: Rc::clone(parsed), clusters, cache: goals.take_cache() });
-        (goals, fills)
+        goals
     }
 
     pub(super) fn render_manifests(&mut self, snapshot: &Snapshot, inputs: &[RenderInput]) {
@@ -265,32 +249,6 @@ impl World {
             });
             let rendering = self.bodies.add_rendering(&input.settings, manifests);
             self.script.source.renderings.done.extend(rendering.map(|rendering| (input.digest, rendering)));
-        }
-    }
-
-    pub(super) fn store_goal(&mut self, goal: BundleGoals) -> DesiredBundle {
-        goal.checked.values().for_each(|checked| self.bodies.add_checked(checked));
-        let pairs = goal.pairs.into_iter().map(|(content, clusters)| {
-            (
-                Pair {
-                    variant: content.variant,
-                    variables: self.bodies.add_variables(Arc::unwrap_or_clone(content.variables)),
-                },
-                clusters,
-            )
-        });
-        DesiredBundle {
-            path: goal.path,
-            guard: goal.guard,
-            policy: Some(goal.policy),
-            goal: pairs.collect(),
-            scope: goal.scope,
-            site_dependencies: goal.site_dependencies,
-            depends_on: goal.depends_on,
-            keeps_stuck_pods: goal.keeps_stuck_pods,
-            overrides: goal.overrides.clone(),
-            stage: goal.stage,
-            replaces: goal.replaces,
         }
     }
 }

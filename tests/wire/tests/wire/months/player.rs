@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value as Json;
 use tests_sim::guarantees::command::{Command, Verb};
-use tests_sim::guarantees::event::{Event, Exchange, Record, RolloutRow, SiteChange, Views};
+use tests_sim::guarantees::event::{Event, Exchange, Record, SiteChange, Views};
 use tests_sim::guarantees::git::{App, Cluster, Commit, Revision, Scope, Tree, commit_id};
 use tests_sim::guarantees::setup::Setup;
 use tests_sim::team::{self, Action, Edit, Month, advice, files};
@@ -79,7 +79,7 @@ pub(super) fn play(setup: Setup, steps: &[Step]) -> Result<()> {
         .try_for_each(|(index, step)| player.step(*step).context(format!("step {index}: {step:?}")));
     let played = played.and_then(|()| player.finish());
     player.records.sort_by_key(|record| record.at_millis);
-    if let Some(breach) = tests_sim::guarantees::check(setup, &player.records).breaches.first() {
+    if let Some(breach) = tests_sim::guarantees::check(setup, &player.records).first() {
         bail!("{}", team::report(&Month { setup, actions: Vec::new() }, &player.records, breach));
     }
     played
@@ -187,7 +187,7 @@ impl Player {
         for (number, id) in self.commit_ids.iter().enumerate() {
             line = line.replace(&format!(" c{number:03} "), &format!(" {id} "));
         }
-        let before = self.rollout_of(&command)?;
+
         let started = now();
         let mut may_have_applied = false;
         let (code, text) = self.until("converges", |this| {
@@ -198,15 +198,12 @@ impl Player {
         })?;
         ensure!(code != 2, "{line}: {text}");
         // A command takes effect at some moment of its run, so it forbids from its end and allows from its start.
-        let (at_millis, rollout) = match &command {
-            Command::Suspend(_) | Command::Freeze(_) | Command::Steer { verb: Verb::Pause | Verb::Abort, .. } => {
-                (now(), before)
-            }
-            Command::Steer { verb: Verb::APPROVE, .. } => (started, before),
-            _ => (started, self.rollout_of(&command)?),
+        let at_millis = match &command {
+            Command::Suspend(_) | Command::Freeze(_) | Command::Steer { verb: Verb::Pause | Verb::Abort, .. } => now(),
+            _ => started,
         };
         let answer = if code == 0 || may_have_applied { Ok(text) } else { Err(text) };
-        let exchange = Exchange { command, operator: 0, answer, is_suggested: false, rollout };
+        let exchange = Exchange { command, operator: 0, answer, is_suggested: false, commit: None };
         self.records.push(Record { at_millis, event: Event::Answered(exchange) });
         Ok(())
     }
@@ -266,12 +263,6 @@ impl Player {
             text = text.replace(id, &commit_id(number)).replace(&id[..8], &commit_id(number)[..8]);
         }
         serde_json::from_str(&text).context(text)
-    }
-
-    fn rollout_of(&self, command: &Command) -> Result<Option<RolloutRow>> {
-        let Command::Steer { bundle, .. } = command else { return Ok(None) };
-        let list = self.until("converges", |this| this.json("rollout list"))?;
-        Ok(views::rollouts(&list).into_iter().find(|row| row.bundle == *bundle))
     }
 
     /// Waits until the hub accepts a write, has read the head, and has delivered its assignments to every running spoke.

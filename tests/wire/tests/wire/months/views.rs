@@ -42,9 +42,7 @@ pub(super) fn rollouts(list: &Json) -> Vec<RolloutRow> {
             state: text(&rollout["state"]).leak(),
             message: text(&rollout["message"]),
             is_rollback: rollout["is_rollback"] == true,
-            not_rolled_back: items(&rollout["not_rolled_back"]).map(|left| text(&left["cluster"])).collect(),
             problems: issues.map(|issue| text(&issue["message"])).collect(),
-            ..RolloutRow::default()
         }
     };
     items(&list["rollouts"]).map(row).collect()
