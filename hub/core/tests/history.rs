@@ -102,7 +102,15 @@ impl Log {
             let pair = self.hub.fleet.bundle(bundle).unwrap().released(self.hub.fleet.clusters()[&name].number);
             let about = healthy_report(&pair.unwrap_or(hub_delivery::facts::unrendered()));
             let (variant, generation) = (pair.map(|pair| pair.variant), self.hub.generation(&name));
-            let report = Report { bundle: bundle.into(), generation, variant, sync, health, ..about };
+            let report = Report {
+                bundle: bundle.into(),
+                generation,
+                variant,
+                sync,
+                health,
+                objects: pair.is_some().into(),
+                ..about
+            };
             self.hub.queue.report(name.clone(), self.hub.session(&name), report);
         }
         self.run()
@@ -258,7 +266,7 @@ fn the_journal_is_bounded_and_keeps_the_last_completed_rollout() {
 #[test]
 fn commit_that_changes_only_variables_is_an_assignment() {
     let mut log = Log::deployed(AT_ONCE);
-    let table = Variables([("key".to_owned(), serde_json::from_str("\"x\"").unwrap())].into());
+    let table = Variables([("key".to_owned(), serde_json::from_str(r#"{"s": "x"}"#).unwrap())].into());
     log.hub.store.0.insert(table.digest(), table.encode().into());
     let pair = Pair { variables: table.digest(), ..log.edit(WEB, "one") };
     log.want(WEB, pair);

@@ -302,7 +302,7 @@ fn a_renamed_bundle_keeps_what_was_reported() {
     let mut renamed = hub.goals.bundles.remove(WEB).unwrap();
     renamed.replaces = vec![WEB.into()];
     hub.goals.bundles.insert("main/shop".into(), renamed);
-    hub.touch().sends_with(&chat, &[], &[]).command("main/shop", APPROVE).apply();
+    hub.touch().sends_with(&chat, &[], &[]);
     assert!(hub.hub.fleet.notifications().bundles.keys().eq(["main/shop"]));
 }
 
@@ -384,7 +384,7 @@ fn nothing_is_queued_twice_or_after_a_recovery() {
     let command = hub.ship("2").next_scan(&subscriptions).unwrap();
     assert!(hub.notify(command.clone()) && !hub.notify(command));
     assert_eq!(hub.hub.fleet.notifications().queues["chat"].len(), 1);
-    hub.hub.fleet = hub.hub.fleet.recovered(hub.hub.unix_millis());
+    hub.hub.fleet = hub.hub.fleet.clone().recovered(hub.hub.unix_millis());
     assert!(hub.hub.fleet.notifications().is_unused() && hub.next_scan(&subscriptions).is_none());
     hub.hub.fleet.edit_for_test().recovery = None;
     assert_eq!(hub.next_scan(&subscriptions), None, "the source has not been published again");
@@ -394,7 +394,13 @@ fn nothing_is_queued_twice_or_after_a_recovery() {
 fn queues_and_entries_are_bounded() {
     let (mut hub, chat) = (deployed(AT_ONCE), only_chat("[started]"));
     hub.sends_with(&chat, &[], &[]);
-    for at in 0..limits::NOTIFICATIONS_QUEUED_MAX + 10 {
+    // Their messages need several entries.
+    let bundles = 250;
+    for _ in bundles..limits::NOTIFICATIONS_QUEUED_MAX + 10 {
+        let changes = Vec::from_iter(queue("main", "", Subject::Defects, "", ["chat".into()].into()));
+        assert!(hub.notify(Notify::Record { version: hub.hub.fleet.notifications().version, changes }));
+    }
+    for at in 0..bundles {
         hub.declare(&format!("main/copy-{at}"), "a", AT_ONCE);
     }
     assert_eq!(hub.touch().scan_all(&chat), 10);
