@@ -151,8 +151,13 @@ impl BundleEvents<'_> {
             let is_pending = phase == Phase::Done && before != Phase::Done && !self.rolled_back(news);
             return reported(record, if is_pending { Phase::Running } else { phase }, false);
         }
+        // The first cluster that joins gets this release, which is the bundle's first deployment.
+        let is_unused = record.is_idle() && before == Phase::Running && !is_open;
+        if is_unused && news.stage.bundle.spec.is_declared && news.stage.bundle.goals.is_empty() {
+            return reported(record, Phase::Running, false);
+        }
         let is_retried = before == Phase::Aborted && phase != Phase::Aborted;
-        if (last.is_none() || is_retried) && self.is_deployment(news, is_retried) {
+        if (last.is_none() || is_retried || is_unused) && self.is_deployment(news, is_retried) {
             self.push(EventType::Started, record.number, &record.commit, "");
             is_open = true;
         }

@@ -340,6 +340,16 @@ fn a_joining_cluster_is_no_event() {
 }
 
 #[test]
+fn the_first_deployment_is_reported_when_a_cluster_gets_it() {
+    let (mut hub, chat) = (TestHub::new(), only_chat(ALL_EVENTS));
+    hub.declare(WEB, "", AT_ONCE);
+    let commit = hub.commit();
+    hub.sends_with(&chat, &[], &[]).declare(WEB, "a", AT_ONCE).inputs.is_edited = false;
+    hub.hub.publish(&commit, hub.goals.clone()).unwrap();
+    hub.sends_with(&chat, &["started"], &[]).apply().sends_with(&chat, &["succeeded: 1 cluster healthy"], &[]);
+}
+
+#[test]
 fn the_first_notification_gets_no_earlier_events() {
     let mut hub = deployed(&on_failure("pause"));
     hub.ship("2").report("a", WEB, REJECTED).pass(1).touch().sends(&[], &["#3 Failure"]);

@@ -166,7 +166,10 @@ fn replica_that_joins_later_fetches_the_history() -> Result<()> {
     hub.wait_for("both replicas answer", |all| all.len() == 2 && all.iter().all(|one| one["reachable"] == true))?;
     hub.wait_converged()?;
     let expected = events(&hub.fleet, &[])?;
-    assert_eq!(expected.iter().filter(|event| event["commit"] == *second).count(), 1);
+    let own = expected.iter().filter(|event| event["commit"] == *second);
+    let steps = Vec::from_iter(own.map(|event| (event["type"].as_str(), event["result"].as_str())));
+    let rollout = [(Some("ended"), Some("succeeded")), (Some("wave_started"), None), (Some("started"), None)];
+    assert_eq!(steps, [&rollout[..], &[(None, None)]].concat(), "each event once, and the commit's last");
 
     let mut context: Json = serde_json::from_slice(&fs::read(hub.fleet.context())?)?;
     context["addresses"] = vec![format!("127.0.0.1:{}", fs::read_to_string(hub.dir(2).join("port"))?)].into();

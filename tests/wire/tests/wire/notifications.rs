@@ -102,7 +102,7 @@ fn each_event_is_sent_once_whatever_other_receivers_do() -> Result<()> {
     hub.fleet.drover(&["wait", "--commit", &old, "--timeout", "3m"])?;
 
     hub.fleet.repo.write("notifications.drover.yaml", &receivers.concat())?;
-    let waves = document("RolloutPolicy", "default", "waves: [{take: 1}, {approval: required}]");
+    let waves = document("RolloutPolicy", "default", "waves: [{take: 1, soak: 0s}, {approval: required}]");
     hub.fleet.repo.write("rollout.drover.yaml", &waves)?;
     let commit = hub.commit("web/web.yaml", &config_map("web", "two"))?;
     hanging.wait(&commit, |_| true)?;
