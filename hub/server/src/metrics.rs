@@ -149,7 +149,7 @@ impl Metrics {
 
     pub fn rollouts(&self, fleet: &Fleet) {
         let mut counts = BTreeMap::from(["running", "approval", "paused", "failed", "aborted"].map(|state| (state, 0)));
-        for state in fleet.bundles().iter().filter_map(|(name, bundle)| status::metric_state(fleet, name, bundle)) {
+        for state in fleet.bundles().filter_map(|(name, bundle)| status::metric_state(fleet, name, bundle)) {
             if let Some(count) = counts.get_mut(state) {
                 *count += 1;
             }

@@ -253,7 +253,6 @@ fn hold_phrase(kind: &str) -> &str {
         "guard" => "blocked by the deletion guard",
         "defect" => "blocked by a defect in Git",
         "owner" => "blocked by an object's owner",
-        "impaired" => "held because many clusters disconnected",
         "spokeTooOld" => "awaiting a spoke upgrade",
         other => other,
     }

@@ -3,6 +3,7 @@
 //! Nothing here survives a restart, and nothing here decides what runs where. Replicas exchange their status, so that
 //! any of them can answer for the whole fleet.
 
+mod caches;
 mod change_log;
 mod gauges;
 mod indexer;
@@ -16,7 +17,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::planner::PlannerInputs;
+use hub_core::inputs::PlannerInputs;
 use hub_core::state::SessionId;
 use hub_views::status::Connection;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
@@ -48,6 +49,7 @@ pub(crate) struct StatusStore {
     changes: watch::Sender<u64>,
     remote: RemoteStatus,
     inputs: LatestInputs,
+    caches: Mutex<caches::Caches>,
     started: Instant,
     /// Shared with `remote`.
     change_log: Arc<ChangeLog>,
@@ -99,6 +101,7 @@ impl StatusStore {
             change_log: remote.change_log(),
             remote,
             inputs: LatestInputs::default(),
+            caches: Mutex::default(),
             log: None,
             started: Instant::now(),
         }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use hub_core::planner::PlannerInputs;
+use hub_core::inputs::PlannerInputs;
 use parking_lot::Mutex;
 
 /// The latest inputs, and when they arrived; `None` while the clock is stopped.

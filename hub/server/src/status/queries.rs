@@ -1,76 +1,27 @@
-//! Implements the traits through which `hub_core`'s planner and status views read the [`StatusStore`].
+//! Implements the traits through which the leader and the status views read the [`StatusStore`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::planner::PlannerInputs;
-use hub_core::planner::guard::{Facts, ObjectSet};
+use hub_core::inputs::PlannerInputs;
+use hub_core::leader::proposals::Facts;
 use hub_core::state::SessionId;
-use hub_desired::goal::Pair;
-use hub_desired::removals::Identities;
+use hub_delivery::{Bodies, Cache};
 use hub_views::status::{Connection, Defect, ReceivedFields, StatusSource};
-use proto_model::ansible::Backend;
-use proto_model::variant::Dependency;
 use proto_model::{Digest, Report};
 
 use super::{RECONNECT_GRACE, StatusStore};
 use crate::runtime::unix_millis;
 
-impl Facts for StatusStore {
-    fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        self.bodies.identities(pair)
-    }
-
-    fn contents(&self, pair: &Pair) -> Option<hub_desired::desired::Contents> {
-        self.bodies.contents(pair)
-    }
-
-    fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
-        self.bodies.object_set(variant)
-    }
-
-    fn unrendered_keeps(&self, defects: &Digest) -> Option<Arc<[hub_core::planner::guard::UnrenderedKeep]>> {
-        self.bodies.unrendered_keeps(defects)
-    }
-
-    fn hides_change_after(&self, defects: &Digest, bundle: &str, commit: &str) -> bool {
-        self.bodies.defects(defects).is_some_and(|stored| stored.hides_change_after(bundle, commit))
-    }
-
-    fn pending_template(&self, table: &Digest) -> Option<Digest> {
-        self.bodies.pending_template(table)
-    }
-
-    fn has_all_variables(&self, pair: &Pair) -> bool {
-        self.bodies.has_all_variables(pair)
-    }
-
-    fn backend(&self, variant: &Digest) -> Option<Backend> {
-        self.bodies.backend(variant)
-    }
-
-    fn required_rules(&self, variant: &Digest) -> Option<u32> {
-        self.bodies.required_rules(variant)
-    }
-
-    fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
-        self.bodies.depends_on(variant)
-    }
-
-    fn last_report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
-        StatusSource::report(self, cluster, bundle)
-    }
-
-    fn reported_identities(&self, body: &Digest) -> Option<Arc<Identities>> {
-        self.bodies.reported_identities(body)
-    }
-
+impl Bodies for StatusStore {
     fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
         self.bodies.get(digest)
     }
+}
 
-    fn variable_table(&self, digest: &Digest) -> Option<Arc<proto_model::Variables>> {
-        self.bodies.variables(digest)
+impl Facts for StatusStore {
+    fn last_report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
+        StatusSource::report(self, cluster, bundle)
     }
 }
 
@@ -124,6 +75,14 @@ impl StatusSource for StatusStore {
 
     fn planner_inputs(&self) -> PlannerInputs {
         self.inputs.now()
+    }
+
+    fn take_cache(&self) -> Cache {
+        self.caches.lock().take()
+    }
+
+    fn keep_cache(&self, cache: Cache) {
+        self.caches.lock().keep(cache);
     }
 
     fn source_error(&self, source: &str) -> Option<String> {

@@ -3,16 +3,16 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use hub_core::state::Fleet;
+use hub_delivery::facts::Status;
 use proto_model::{Digest, ObjectProblem, Report};
 
+use super::context::Context;
 use super::deployment::Deployment;
 use super::failing::Failing;
 use super::message::Message;
-use super::replica::StatusSource;
 use super::suspension::SuspensionView;
 use super::target::ClusterBundle;
-use super::{deployment, problem, suspension};
+use super::{guard_hold, problem, suspension};
 
 /// A deployment with its details.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +25,7 @@ pub struct BundleView {
     pub variant: Option<Digest>,
     /// The variant that Git requests.
     pub goal_variant: Option<Digest>,
-    /// Whether it may have been rolled back from the content in Git, in the time that a hub recovery lost.
+    /// Whether it is held after a restore, because it may have been rolled back in the time that the hub lost.
     pub may_be_rolled_back: bool,
     pub suspensions: Vec<SuspensionView>,
     /// What a rollback has left, if an approval would delete it.
@@ -74,42 +74,33 @@ impl std::ops::Deref for BundleView {
 }
 
 impl ClusterBundle<'_> {
-    pub(super) fn without_hold(&self, fleet: &Fleet, replica: &dyn StatusSource) -> Option<BundleView> {
-        let Self { cluster, record: known, name, bundle, .. } = *self;
-        let number = known.number;
-        let assigned = fleet.assigned(bundle, number);
-        // The goal from Git, even if it is still queued or awaits promotion.
-        let goal = fleet.pair_of(bundle.goals.latest_goal().get(&number).copied());
-        let removing = bundle.assignments.removing().contains(number);
-        if assigned.is_none() && goal.is_none() && !removing {
+    /// `None` if the bundle neither targets the cluster nor has an entry there.
+    pub(super) fn without_hold(&self, context: &Context<'_>) -> Option<BundleView> {
+        let Self { cluster, record, name, bundle, .. } = *self;
+        let number = record.number;
+        let (assigned, goal) = (bundle.released(number), bundle.wanted.get(number));
+        if assigned.is_none() && goal.is_none() && !self.has(Status::Removing) && !self.has(Status::Stray) {
             return None;
         }
-        // Ignore reports from before this assignment, including those of a replaced cluster.
-        let report = replica.report(cluster, name).filter(|report| match assigned {
-            Some(pair) => {
-                report.is_about(pair.variant, pair.variables)
-                    && !bundle.reports.is_stale_report(number, report.generation)
-            }
-            None => removing,
-        });
-        let reported_suspended = bundle.reports.observed_status(number).2 & deployment::SUSPENDED != 0;
-        let suspensions = suspension::of_bundle(fleet, (cluster, name), reported_suspended, report.as_deref());
-        let is_up_to_date = assigned == goal && !removing;
+        let report = context.report(name, number);
+        let suspensions =
+            suspension::of_bundle(context.fleet, (cluster, name), self.has(Status::Suspended), report.as_deref());
+        // A site that has undone its entry runs the content before it.
+        let is_up_to_date = assigned.is_some() && assigned == goal && !self.has(Status::CutOff);
+        let deletions = if self.has(Status::KeptObjects) { context.held_deletions(name) } else { Default::default() };
+        let kept = guard_hold::in_cluster(&deletions, number).filter(|held| held.content.is_none());
+        let is_unconfirmed = || {
+            let stage = context.stage(name)?;
+            Some(stage.app.deployments.unconfirmed.get(&()).contains(stage.place(number)?))
+        };
         Some(BundleView {
             bundle: name.to_owned(),
-            deployment: Deployment::new(fleet, replica, self, is_up_to_date, report.as_deref(), &suspensions),
+            deployment: Deployment::new(context, self, is_up_to_date, report.as_deref(), &suspensions),
             newest_commit: None,
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
-            kept_objects: bundle
-                .deletable_kept(number)
-                .into_iter()
-                .flat_map(proto_model::Permit::kept_objects)
-                .map(ToString::to_string)
-                .collect(),
-            may_be_rolled_back: assigned != goal
-                && bundle.rollout.is_some()
-                && (bundle.proofs.gone_back().contains(number) || assigned.is_some() && bundle.may_be_rolled_back()),
+            kept_objects: kept.into_iter().flat_map(|held| &held.objects).map(ToString::to_string).collect(),
+            may_be_rolled_back: assigned.is_some() && assigned != goal && is_unconfirmed() == Some(true),
             suspensions,
             failing: None,
             report,

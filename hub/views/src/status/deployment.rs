@@ -3,25 +3,23 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use hub_core::state::Fleet;
+use hub_delivery::facts::Status;
 use proto_model::failure::ReportedProblem;
 use proto_model::printable::truncate;
 use proto_model::verdict::Verdict;
 use proto_model::{Health, ProblemReason, Report, Sync};
 use serde::{Deserialize, Serialize};
 
+use super::bundle_stage::entry_of;
+use super::context::Context;
 use super::hold_kind::{Hold, HoldKind};
 use super::live_fields::LiveField;
 use super::message::Message;
 use super::problem;
-use super::replica::{ConnectionState, RECONNECTING, StatusSource};
+use super::replica::{ConnectionState, RECONNECTING};
 use super::suspension::SuspensionView;
 use super::target::ClusterBundle;
 use crate::limits;
-
-/// The flags of an observed status.
-const DRIFTED: u16 = 1;
-pub(super) const SUSPENDED: u16 = 2;
 
 /// The order of lists, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -111,34 +109,39 @@ const _: () = assert!(4 * limits::VARIANT_OBJECTS_MAX <= u16::MAX as usize);
 impl Deployment {
     /// Without its hold, which depends on the rest.
     pub(super) fn new(
-        fleet: &Fleet,
-        replica: &dyn StatusSource,
+        context: &Context<'_>,
         target: &ClusterBundle<'_>,
         is_up_to_date: bool,
         report: Option<&Report>,
         suspensions: &[SuspensionView],
     ) -> Self {
-        let ClusterBundle { cluster, record, name, bundle, .. } = *target;
-        let status = bundle.reports.observed_status(record.number);
+        let (ClusterBundle { cluster, record, bundle, .. }, replica) = (*target, context.replica);
+        let entry = entry_of(bundle, record.number);
+        let statuses = entry.into_iter().flat_map(|(_, entries)| entries.status.iter());
+        let (mut sync, mut health) = (Sync::Pending, Health::Unknown);
+        for (status, _) in statuses.filter(|(_, clusters)| clusters.contains(record.number)) {
+            match *status {
+                Status::Removing => sync = Sync::Removing,
+                Status::Sync(reported) if reported != Sync::Pending => sync = reported,
+                Status::Health(reported) => health = reported,
+                _ => {}
+            }
+        }
         let connection = ConnectionState::of(replica, cluster, record, target.connection);
         let is_connected = connection == ConnectionState::Connected;
         // A disconnected cluster's health has been Unknown since its last message.
         let disconnected_at = target.connection.filter(|_| !is_connected).map_or(0, |last| last.seen_unix_millis);
-        let since = report.and_then(|_| replica.since_unix_millis(cluster, name));
+        let since = report.and(entry).and_then(|(name, _)| replica.since_unix_millis(cluster, name));
         let fails_release =
             is_connected && report.is_some_and(|report| report.release.verdict == Some(Verdict::Failing));
         let problem = report.and_then(|report| report.problems.first()).map(|first| Problem::new(first, fails_release));
         Self {
-            sync: if status.0 == Sync::Pending && bundle.assignments.removing().contains(record.number) {
-                Sync::Removing
-            } else {
-                status.0
-            },
-            health: if is_connected { status.1 } else { Health::Unknown },
-            commit: fleet.delivery().assigned_commit(bundle, record.number).map(Arc::from),
+            sync,
+            health: if is_connected { health } else { Health::Unknown },
+            commit: context.delivery().assigned_commit(bundle, record.number).map(Arc::from),
             is_up_to_date,
-            drifted: status.2 & DRIFTED != 0,
-            suspended: status.2 & SUSPENDED != 0 || suspensions.iter().any(|view| view.at_hub),
+            drifted: target.has(Status::Drifted),
+            suspended: target.has(Status::Suspended) || suspensions.iter().any(|view| view.at_hub),
             hold: None,
             problem: problem.map(Arc::new),
             objects: report.map_or(0, |report| u16::try_from(report.objects).unwrap_or(u16::MAX)),

@@ -8,17 +8,18 @@
 use std::collections::BTreeMap;
 
 use hub_core::access::Visible;
-use hub_core::planner::{self, Connectivity};
-use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Fleet};
-use hub_desired::source::catalog::spec::OnFailure;
+use hub_core::state::Fleet;
+use hub_delivery::facts::{Bundle, Status};
+use hub_releases::Blame;
+use hub_releases::facts::{Clusters, Count, Flag, Secs, Union, places};
 use proto_model::time::format_duration;
-use roaring::RoaringBitmap;
+use proto_model::verdict::Verdict;
 
+use super::bundle_stage::BundleStage;
+use super::context::Context;
 use super::message::Message;
-use super::problem;
 use super::replica::StatusSource;
-use super::rollout_stop::active_rollout;
+use super::{application, problem};
 use crate::limits;
 
 /// The next action unless the clusters recover, most drastic first.
@@ -111,122 +112,113 @@ pub fn fleet_time(fleet: &Fleet, replica: &dyn StatusSource) -> u64 {
 }
 
 /// Why a bundle is failing in a cluster.
-pub(super) fn cause(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle, number: u32) -> Message {
-    match bundle.harmed_dependent(number).and_then(|other| fleet.bundles().get_key_value(other)) {
-        Some((other, dependent)) => {
-            own_cause(fleet, replica, other, dependent, number).after(&format!("dependent {other}: "))
-        }
-        None => own_cause(fleet, replica, name, bundle, number),
+#[must_use]
+pub fn cause(context: &Context<'_>, name: &str, number: u32) -> Message {
+    let works = |stage: &BundleStage<'_>| {
+        stage.place(number).is_some_and(|place| !stage.app.deployments.flags.get(&Flag::Broken).contains(place))
+    };
+    match context.stage(name).filter(works).and_then(|stage| application::harmed(stage, number)) {
+        Some(other) => own_cause(context, other, number).after(&format!("dependent {other}: ")),
+        None => own_cause(context, name, number),
     }
 }
 
-fn own_cause(fleet: &Fleet, replica: &dyn StatusSource, name: &str, bundle: &Bundle, number: u32) -> Message {
-    let report = fleet.names().get(&number).and_then(|cluster| replica.report(cluster, name));
-    let report = report.filter(|report| !bundle.reports.is_stale_report(number, report.generation));
+fn own_cause(context: &Context<'_>, name: &str, number: u32) -> Message {
+    let report = context.report(name, number);
     let Some(problem) = report.as_ref().and_then(|report| report.problems.first()) else {
         return "the spoke has reported no cause yet".into();
     };
     problem::cause_first(&problem.into()).truncated(limits::STATUS_TEXT_BYTES_MAX)
 }
 
-/// The action taken when a wave exceeds its failure budget.
-fn action_over_budget(bundle: &Bundle, rollout: &Rollout) -> FailureAction {
-    let has_way_back = |cluster: u32| {
-        let earlier =
-            [rollout.previous_pairs.get(&cluster).copied().flatten(), bundle.proofs.proven().get(&cluster).copied()];
-        earlier.into_iter().flatten().any(|pair| !bundle.proofs.rejected_in().contains(&(cluster, pair)))
-    };
-    match rollout.policy.on_failure {
-        _ if rollout.state != State::Running || rollout.skips_gates() => FailureAction::MarkFailed,
-        OnFailure::Continue => FailureAction::MarkFailed,
-        OnFailure::Rollback if !bundle.pauses_after_hook() && rollout.moved.0.iter().any(has_way_back) => {
-            FailureAction::RollBack
-        }
-        _ => FailureAction::Stop,
-    }
-}
-
-/// The updated clusters that are failing and have not failed. The last report of a disconnected one may be outdated.
-pub(super) fn clusters(bundle: &Bundle, connectivity: &Connectivity) -> RoaringBitmap {
-    let failing = bundle.failing();
-    if failing.is_empty() {
-        return failing;
-    }
-    let Some(rollout) = active_rollout(bundle) else { return RoaringBitmap::new() };
-    let is_on_release = |cluster: &u32| {
-        rollout.unhealthy.contains_key(cluster)
-            && bundle.has_goal(*cluster)
-            && !bundle.reports.unconfirmed().contains_key(cluster)
-    };
-    let open = failing - &rollout.failed.0 - &rollout.skipped.0 - &connectivity.disconnected;
-    open.into_iter().filter(is_on_release).collect()
-}
-
-/// The failing clusters of one bundle.
-pub(super) struct FailingClusters<'a> {
-    fleet: &'a Fleet,
+/// The updated clusters of one bundle that are failing and have not failed.
+pub struct FailingClusters<'a> {
+    context: &'a Context<'a>,
     name: &'a str,
-    bundle: &'a Bundle,
-    outlooks: BTreeMap<u32, Outlook>,
+    /// Each with the time at which it fails itself.
+    outlooks: BTreeMap<u32, (Outlook, Option<u64>)>,
 }
 
 impl<'a> FailingClusters<'a> {
-    /// `None` if there are none.
-    pub(super) fn of(fleet: &'a Fleet, name: &'a str, bundle: &'a Bundle, connectivity: &Connectivity) -> Option<Self> {
-        let failing = clusters(bundle, connectivity);
-        let rollout = bundle.rollout.as_deref().filter(|_| !failing.is_empty())?;
-        let action = action_over_budget(bundle, rollout);
-        let fails_at = |cluster: u32| rollout.fails_at(cluster).filter(|_| !connectivity.is_impaired);
-        let counted = &rollout.failed.0 - &rollout.accepted_failures.0 - &rollout.skipped.0;
-        let mut outlooks = BTreeMap::new();
-        for members in budget_groups(fleet, bundle, rollout) {
-            let failing = &members & &failing;
-            let mut times: Vec<Option<u64>> = failing.iter().map(fails_at).collect();
-            times.sort_unstable_by_key(|at| at.unwrap_or(u64::MAX));
-            let budget = rollout.policy.failure_budget.of(members.len());
-            let tolerated = budget.saturating_sub(members.intersection_len(&counted));
-            let decisive = times.get(usize::try_from(tolerated).unwrap_or(usize::MAX));
-            let outlook = |cluster: u32| match decisive {
-                _ if action == FailureAction::MarkFailed => Outlook { action, at_millis: fails_at(cluster) },
-                Some(at_millis) => Outlook { action, at_millis: *at_millis },
-                None => Outlook { action: FailureAction::CountAgainstBudget, at_millis: fails_at(cluster) },
-            };
-            outlooks.extend(failing.iter().map(|cluster| (cluster, outlook(cluster))));
+    /// `None` if there are none. The last report of a disconnected cluster may be outdated, so that is left out.
+    #[must_use]
+    pub fn of(context: &'a Context<'a>, name: &str) -> Option<Self> {
+        let stage = context.stage(name).filter(|stage| !context.suspects(stage.app).in_doubt.is_empty())?;
+        let excluded = &context.inputs.connectivity.disconnected | fails_for_siblings(stage);
+        let mut waves = BTreeMap::<_, Vec<Blame>>::new();
+        for blame in hub_releases::failing(&stage.delivery.rules, stage.app) {
+            waves.entry((blame.stage, blame.version, blame.wave)).or_default().push(blame);
         }
-        Some(Self { fleet, name, bundle, outlooks })
+        let own = waves.into_iter().filter(|((own, ..), _)| *own == stage.stage);
+        let all = own.flat_map(|(_, blames)| outlooks(context, stage, &blames));
+        let outlooks = BTreeMap::from_iter(all.filter(|(cluster, _)| !excluded.contains(*cluster)));
+        (!outlooks.is_empty()).then_some(Self { context, name: stage.name, outlooks })
     }
 
-    pub(super) fn in_cluster(&self, replica: &dyn StatusSource, number: u32) -> Option<Failing> {
-        let outlook = *self.outlooks.get(&number)?;
+    #[must_use]
+    pub fn clusters(&self) -> Clusters {
+        self.outlooks.keys().collect()
+    }
+
+    #[must_use]
+    pub fn in_cluster(&self, number: u32) -> Option<Failing> {
         Some(Failing {
+            outlook: self.outlooks.get(&number)?.0,
             bundle: self.name.to_owned(),
-            cluster: self.fleet.names().get(&number)?.clone(),
+            cluster: self.context.cluster_name(number)?.to_owned(),
             clusters: 1,
-            cause: cause(self.fleet, replica, self.name, self.bundle, number),
-            outlook,
+            cause: cause(self.context, self.name, number),
         })
     }
 
-    pub(super) fn among(&self, replica: &dyn StatusSource, selected: &RoaringBitmap) -> Option<Failing> {
-        let rollout = self.bundle.rollout.as_deref()?;
+    /// The most urgent of these clusters.
+    #[must_use]
+    pub fn among(&self, selected: &Clusters) -> Option<Failing> {
         let found = self.outlooks.iter().filter(|(cluster, _)| selected.contains(**cluster));
-        let own_time = |cluster: u32| rollout.fails_at(cluster).unwrap_or(u64::MAX);
-        let (first, _) = found.clone().min_by_key(|(cluster, outlook)| (outlook.urgency(), own_time(**cluster)))?;
-        Some(Failing { clusters: found.count() as u64, ..self.in_cluster(replica, *first)? })
+        let (first, _) = found.clone().min_by_key(|(_, (outlook, at))| (outlook.urgency(), at.unwrap_or(u64::MAX)))?;
+        Some(Failing { clusters: found.count() as u64, ..self.in_cluster(*first)? })
     }
 }
 
-/// The sets of clusters that share a failure budget. Without a budget, the costly division into waves changes nothing.
-fn budget_groups(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Vec<RoaringBitmap> {
-    if rollout.policy.failure_budget.of(fleet.clusters().len() as u64) == 0 {
-        return vec![rollout.moved.0.clone()];
-    }
-    planner::wave_groups(fleet, bundle, &rollout.policy).into_values().collect()
+/// The clusters in which this bundle works, and another of its application does not.
+fn fails_for_siblings(stage: BundleStage<'_>) -> Clusters {
+    let passing = |bundle: &Bundle| bundle.with_status(Status::Verdict(Verdict::Passing));
+    let broken = places::clusters_of(&(stage.app.deployments.flags.get(&Flag::Broken) & stage.places()));
+    let unready = stage.delivery.members(stage.app.id).map(|(_, other)| (other.assigned() & &broken) - passing(other));
+    unready.union() & passing(stage.bundle)
+}
+
+/// For the blamed trials of one wave, which share a budget.
+fn outlooks(context: &Context<'_>, stage: BundleStage<'_>, blames: &[Blame]) -> Vec<(u32, (Outlook, Option<u64>))> {
+    let Some(first) = blames.first() else { return Vec::new() };
+    let deadline_secs = stage.delivery.spec_in(stage.app.id, first.version, stage.id).policy.deadline.secs;
+    let fails_at = |blame: &Blame, place: u32| -> Option<Secs> {
+        match stage.record.starting.key_of(place) {
+            _ if context.inputs.connectivity.is_impaired => None,
+            Some(Count::Running(since)) if blame.is_patient => Some(since + deadline_secs),
+            _ => blame.fails_at,
+        }
+    };
+    let all = blames.iter().flat_map(|blame| blame.clusters.iter().map(move |place| (blame, place)));
+    let mut times = Vec::from_iter(all.map(|(blame, place)| (place, fails_at(blame, place).map(|secs| secs * 1_000))));
+    times.sort_unstable_by_key(|(_, at)| at.unwrap_or(u64::MAX));
+    let decisive = first.budget_left.and_then(|left| times.get(usize::try_from(left).ok()?));
+    let has_way_back = !stage.app.deployments.worked.select(|(_, version)| *version != first.version).is_empty();
+    let rolls_back = first.rolls_back && has_way_back;
+    let outlook = |own: Option<u64>| match decisive {
+        Some((_, at_millis)) if rolls_back => Outlook { action: FailureAction::RollBack, at_millis: *at_millis },
+        Some((_, at_millis)) => Outlook { action: FailureAction::Stop, at_millis: *at_millis },
+        None if first.budget_left.is_some() => Outlook { action: FailureAction::CountAgainstBudget, at_millis: own },
+        None if rolls_back => Outlook { action: FailureAction::RollBack, at_millis: own },
+        None => Outlook { action: FailureAction::MarkFailed, at_millis: own },
+    };
+    times.iter().map(|(place, at)| (places::cluster_of(*place), (outlook(*at), *at))).collect()
 }
 
 /// The failing clusters of a bundle that are in a caller's scope.
 #[must_use]
 pub fn failing_within(fleet: &Fleet, replica: &dyn StatusSource, name: &str, visible: &Visible) -> Option<Failing> {
-    let all = FailingClusters::of(fleet, name, fleet.bundles().get(name)?, &replica.planner_inputs().connectivity)?;
-    Some(all.among(replica, &visible.clusters_of(name))?.masked(fleet, visible))
+    let context = Context::new(fleet, replica);
+    let found = FailingClusters::of(&context, name)?.among(&visible.clusters_of(name));
+    Some(found?.masked(fleet, visible))
 }

@@ -1,16 +1,15 @@
 //! Lists freezes, and explains the waits that they cause.
 
 use hub_core::access::Visible;
-use hub_core::planner::WaveProgress;
 use hub_core::state::command::FreezePhase;
-use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, Fleet, Freeze};
+use hub_core::state::{Fleet, Freeze};
 use hub_desired::goal::Bits;
+use hub_releases::facts::{Clusters, Progress, Union, places};
+use hub_releases::rules::holds::Hold as EngineHold;
 use proto_model::time;
-use roaring::RoaringBitmap;
 
-use super::hold_kind::{Hold, HoldKind, hold_with};
-use super::rollout_stop::active_rollout;
+use super::context::Context;
+use super::hold_kind::{Hold, HoldKind, hold};
 use super::words::with_more;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -42,41 +41,40 @@ pub fn freezes(fleet: &Fleet, visible: Option<&Visible>) -> Vec<FreezeView> {
     views
 }
 
-/// The hold of a cluster whose current or queued goal waits for a freeze.
-pub(super) fn hold_in(fleet: &Fleet, (name, bundle): (&str, &Bundle), cluster: u32) -> Option<Hold> {
+/// The hold of a cluster that a freeze covers.
+pub(super) fn hold_in(fleet: &Fleet, name: &str, cluster: u32) -> Option<Hold> {
     let freeze = fleet.holds().freeze_of(name, cluster)?;
-    let is_behind =
-        !bundle.is_rolling_back() && bundle.goals.wanted().0.get(&cluster) != bundle.assigned().get(&cluster);
-    let waits = bundle.awaits_thaw(cluster) || is_behind && bundle.is_frozen(cluster);
     let FreezePhase::Active { since_unix_millis, until_unix_millis } = freeze.phase else { return None };
-    waits.then(|| {
-        let end = until_unix_millis.map_or_else(|| "it is removed from Git".into(), time::utc);
-        let message = format!("held by freeze {} until {end}: {}", freeze.name, freeze.spec.reason);
-        Hold {
-            until_unix_millis,
-            by: freeze.actor.clone(),
-            ..hold_with(HoldKind::Frozen, Some(since_unix_millis), message.into())
-        }
+    let end = until_unix_millis.map_or_else(|| "it is removed from Git".into(), time::utc);
+    let message = format!("held by freeze {} until {end}: {}", freeze.name, freeze.spec.reason);
+    Some(Hold {
+        until_unix_millis,
+        by: freeze.actor.clone(),
+        ..hold(HoldKind::Frozen, Some(since_unix_millis), message)
     })
 }
 
-/// Names the first of `clusters` that waits for a freeze.
-pub(super) fn describe(fleet: &Fleet, (name, bundle): (&str, &Bundle), clusters: &RoaringBitmap) -> Option<String> {
-    let frozen = clusters & &bundle.assignments.frozen().clusters.0;
-    let mut waiting = frozen.iter().filter(|cluster| bundle.awaits_thaw(*cluster));
-    let first = waiting.next()?;
-    let message = format!("{} is {}", fleet.names().get(&first)?, hold_in(fleet, (name, bundle), first)?.message);
-    Some(with_more(message, waiting.count() as u64))
+/// Names the first of the clusters that a freeze covers. Pass only those that lack an update.
+#[must_use]
+pub fn describe(fleet: &Fleet, name: &str, clusters: &Clusters) -> Option<String> {
+    let freezes = fleet.freezes().values().filter(|freeze| !freeze.spec.except_bundles.contains(name));
+    let frozen = freezes.map(|freeze| &freeze.clusters.0 & clusters).union();
+    let first = frozen.min()?;
+    let message = format!("{} is {}", fleet.names().get(&first)?, hold_in(fleet, name, first)?.message);
+    Some(with_more(message, frozen.len() - 1))
 }
 
 /// Names a cluster whose turn has come and that waits for a freeze.
 #[must_use]
-pub fn freeze_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
-    let due = match active_rollout(bundle) {
-        None => bundle.assignments.frozen().clusters.0.clone(),
-        Some(rollout) if rollout.state == State::Running => WaveProgress::of(bundle, rollout).due(),
-        Some(rollout) if rollout.state == State::Done => &bundle.assignments.frozen().clusters.0 - &rollout.skipped.0,
-        Some(_) => return None,
-    };
-    describe(fleet, (name, bundle), &due)
+pub fn freeze_wait(context: &Context<'_>, name: &str) -> Option<String> {
+    let stage = context.stage(name).filter(|_| !context.now.freezes.is_empty())?;
+    let newest = stage.newest().filter(|newest| newest.is_open(stage.stage))?;
+    let waiting = context.waiting(name);
+    let due = waiting.iter().filter(|waiting| waiting.hold == EngineHold::Frozen).map(|waiting| {
+        let waves = stage.waves_of(newest.number, places::within(stage.places(), &waiting.clusters));
+        let has_begun =
+            |index: usize| newest.marks.waves.get(index).is_some_and(|mark| mark.progress != Progress::Waiting);
+        places::clusters_of(&waves.into_iter().filter(|(wave, _)| has_begun(wave.index)).map(|(_, own)| own).union())
+    });
+    describe(context.fleet, name, &due.union())
 }

@@ -1,6 +1,8 @@
 //! A hold and its kinds. `hold` finds the one that applies.
 
 use hub_desired::source::catalog::DefectReason;
+use hub_releases::facts::Clusters;
+use hub_releases::rules::holds::Hold as EngineHold;
 
 use super::message::Message;
 
@@ -30,6 +32,16 @@ pub struct Hold {
     pub objects_total: u64,
 }
 
+/// The clusters of one wave that wait for the same reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct HoldGroup {
+    pub(super) cause: EngineHold,
+    /// Its position among the waves of the newest release.
+    pub(super) wave: Option<usize>,
+    pub(super) hold: Hold,
+    pub(super) clusters: Clusters,
+}
+
 /// The maximum number of objects listed in a hold.
 pub const OBJECTS_SHOWN: usize = 50;
 
@@ -56,7 +68,7 @@ pub enum HoldKind {
     /// The bundle has an error in Git.
     Defect,
     Recovery,
-    /// The cluster's wave has not started.
+    /// The cluster's wave has not started, or waits for a cluster that is in doubt or tries a change first.
     Wave,
     /// The wave's concurrency limit is reached.
     Slot,
@@ -69,8 +81,6 @@ pub enum HoldKind {
     Failed,
     Paused,
     Aborted,
-    /// The hub itself may be the cause of disconnections.
-    Impaired,
     Pinned,
     /// The bundle is for Kubernetes and the spoke runs Ansible, or the other way round.
     WrongBackend,
@@ -88,10 +98,8 @@ pub enum HoldKind {
     NoEvidence,
     /// `may.rollouts` does not offer the rollout's policy to the bundle's source.
     ForbiddenPolicy,
-    /// Another bundle that the rollout watches is not working, or may be the cause of a failure.
+    /// Another bundle is failing and this release is a suspect, or the other way round.
     Neighbour,
-    /// The release has failed in the previous stage, or at a metric gate of an earlier wave, since it passed there.
-    ProofLapsed,
 }
 
 impl HoldKind {
@@ -121,7 +129,6 @@ impl HoldKind {
             Self::Failed => "failed",
             Self::Paused => "paused",
             Self::Aborted => "aborted",
-            Self::Impaired => "impaired",
             Self::Pinned => "pinned",
             Self::WrongBackend => "wrongBackend",
             Self::ClusterValue => "clusterValue",
@@ -132,7 +139,6 @@ impl HoldKind {
             Self::NoEvidence => "noEvidence",
             Self::ForbiddenPolicy => "forbiddenPolicy",
             Self::Neighbour => "neighbour",
-            Self::ProofLapsed => "proofLapsed",
         }
     }
 }

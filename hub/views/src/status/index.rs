@@ -8,6 +8,7 @@
 mod axes;
 mod bundle;
 mod cluster_map;
+mod column;
 mod derive;
 mod errors;
 mod field_condition;
@@ -27,8 +28,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use hub_core::planner::guard::QueuedTransfers;
-use hub_core::planner::{FleetWaves, PlannerInputs};
 use hub_core::state::Fleet;
 
 pub use super::deployment::{Deployment, Problem, Severity};
@@ -45,14 +44,14 @@ pub use rows::ClusterRow;
 pub use scoped::ScopedIndex;
 pub use watcher::{Change, Kind, Progress, Watcher};
 
+use super::context::Context;
 use super::names::{NameError, resolve_bundle};
 use super::replica::{Defect, StatusSource, defects};
-use super::rollout_holds::RolloutHolds;
 use super::rollout_summary::{RolloutSummary, rollout_summaries_where};
 use crate::limits;
 use derive::{Deriver, SharedValues};
 use journal::{Batch, Journal, Table};
-use staleness::{BundleTracker, FleetChanges};
+use staleness::{BundleTracker, FleetChanges, Inputs};
 use tables::{BundleTable, ClusterTable};
 
 /// The parts of a replica's unreplicated data that changed since the last update.
@@ -66,16 +65,13 @@ pub struct ReplicaChanges {
     pub recheck: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct StatusIndex {
-    fleet: Fleet,
-    inputs: PlannerInputs,
-    waves: FleetWaves,
+    inputs: Inputs,
     defects: BTreeMap<String, Defect>,
     clusters: ClusterTable,
     bundles: BTreeMap<Arc<str>, IndexedBundle>,
     shared: SharedValues,
-    queued_transfers: Option<QueuedTransfers>,
     journal: Journal,
 }
 
@@ -86,27 +82,11 @@ struct IndexedBundle {
     rollout: Option<RolloutSummary>,
 }
 
-impl Default for StatusIndex {
-    fn default() -> Self {
-        Self {
-            fleet: Fleet::new(""),
-            inputs: PlannerInputs::default(),
-            waves: FleetWaves::default(),
-            defects: BTreeMap::new(),
-            clusters: ClusterTable::default(),
-            bundles: BTreeMap::new(),
-            shared: SharedValues::default(),
-            queued_transfers: None,
-            journal: Journal::default(),
-        }
-    }
-}
-
 impl StatusIndex {
     /// The state that the rows describe.
     #[must_use]
     pub fn fleet(&self) -> &Fleet {
-        &self.fleet
+        &self.inputs.fleet
     }
 
     /// Increases with each update that changes a row.
@@ -133,42 +113,37 @@ impl StatusIndex {
 
     /// Brings clusters and deployments up to date, and returns the number of deployments that it had to derive.
     pub fn update(&mut self, fleet: &Fleet, replica: &dyn StatusSource, changes: &ReplicaChanges) -> u64 {
-        let before = mem::replace(&mut self.fleet, fleet.clone());
-        let inputs_before = mem::replace(&mut self.inputs, replica.planner_inputs());
-        self.waves.update(fleet);
-        let mut found = FleetChanges::between((&before, &inputs_before), (fleet, &self.inputs), changes);
+        let context = Context::steady(fleet, replica);
+        let before = mem::replace(&mut self.inputs, Inputs::of(&context));
+        let mut found = FleetChanges::between(&before, &self.inputs, changes);
         if changes.recheck {
             // The time to reconnect ends without an event.
             let is_overdue =
                 |number: &u32| fleet.names().get(number).is_some_and(|name| !replica.awaits_reconnect(name));
             found.clusters.extend(self.clusters.by_connection.get(&ConnectionState::Unknown).iter().filter(is_overdue));
         }
-        if changes.recheck || !before.sources().ptr_eq(fleet.sources()) {
+        if changes.recheck || !before.fleet.sources().ptr_eq(fleet.sources()) {
             let defects_before = mem::replace(&mut self.defects, defects(fleet, replica));
             found.compare_defects(&defects_before, &self.defects);
         }
-        for name in fleet.bundles().keys().chain(self.defects.keys()) {
-            if !self.bundles.contains_key(name.as_str()) {
-                self.bundles.insert(name.as_str().into(), IndexedBundle::default());
+        for name in fleet.bundles().map(|(name, _)| name).chain(self.defects.keys().map(String::as_str)) {
+            if !self.bundles.contains_key(name) {
+                self.bundles.insert(name.into(), IndexedBundle::default());
             }
         }
-        // The objects of a lost pair can change at any time, so they must not be cached.
-        let queued =
-            self.queued_transfers.take().filter(|_| fleet.lost() == before.lost() && !fleet.runs_lost_content());
-        let holds = RolloutHolds::steady(fleet, self.inputs.clone(), queued);
         for (name, bundle) in &mut self.bundles {
-            bundle.tracker.compare(name, &bundle.table, (&before, fleet), (&self.inputs, &self.waves), &mut found);
-            bundle.tracker.preload(name, &holds);
+            bundle.tracker.compare(name, &bundle.table, &before.fleet, &context, &mut found);
         }
+        let is_current = |name: &str| fleet.bundle(name).is_some_and(|bundle| bundle.spec.name == name);
         let mut batch = Batch::default();
-        let mut deriver = Deriver::new(fleet, replica, &holds, &mut self.shared);
+        let mut deriver = Deriver::new(&context, &mut self.shared);
         let mut derived = 0;
         let mut stale_clusters = found.clusters.clone();
         for (name, IndexedBundle { table, tracker, rollout }) in &mut self.bundles {
             let stale = tracker.take_stale(table, &found);
             derived += stale.len();
-            let changed = deriver.update_deployments(name, self.defects.get(&**name), &stale, table, tracker);
-            if !fleet.bundles().contains_key(&**name) && rollout.take().is_some() {
+            let changed = deriver.update_deployments(name, &stale, table, tracker);
+            if !is_current(name) && rollout.take().is_some() {
                 batch.keys.insert(Table::Rollout(Arc::clone(name)), 0);
             }
             stale_clusters |= &changed;
@@ -178,8 +153,7 @@ impl StatusIndex {
         for (number, row) in deriver.clusters(&stale_clusters, tables) {
             self.clusters.set(number, row, &mut batch);
         }
-        self.queued_transfers = holds.into_queued_transfers();
-        self.bundles.retain(|name, _| fleet.bundles().contains_key(&**name) || self.defects.contains_key(&**name));
+        self.bundles.retain(|name, _| is_current(name) || self.defects.contains_key(&**name));
         self.shared.sweep();
         self.journal.push(batch);
         derived
@@ -187,7 +161,7 @@ impl StatusIndex {
 
     #[must_use]
     pub fn has_stale_rollouts(&self) -> bool {
-        self.fleet.bundles().keys().any(|name| self.is_rollout_stale(name))
+        self.fleet().bundles().any(|(name, _)| self.is_rollout_stale(name))
     }
 
     fn is_rollout_stale(&self, name: &str) -> bool {
@@ -200,17 +174,18 @@ impl StatusIndex {
         if !self.has_stale_rollouts() {
             return;
         }
-        let summaries = rollout_summaries_where(&self.fleet, replica, |name, _| self.is_rollout_stale(name));
+        let summaries = rollout_summaries_where(self.fleet(), replica, |name, _| self.is_rollout_stale(name));
         let mut batch = Batch::default();
         for mut summary in summaries {
             let Some(bundle) = self.bundles.get_mut(summary.bundle.as_str()) else { continue };
             summary.message = summary.message.truncated(limits::STATUS_TEXT_BYTES_MAX);
-            bundle.tracker.is_rollout_stale = false;
             if bundle.rollout.as_ref() != Some(&summary) {
                 batch.keys.insert(Table::Rollout(summary.bundle.as_str().into()), 0);
                 bundle.rollout = Some(summary);
             }
         }
+        // A bundle without an application has no summary.
+        self.bundles.values_mut().for_each(|bundle| bundle.tracker.is_rollout_stale = false);
         self.journal.push(batch);
     }
 }

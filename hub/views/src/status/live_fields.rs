@@ -32,13 +32,17 @@ pub struct LiveField {
 /// `None` if the bundle declares no fields.
 pub(super) fn of(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBundle<'_>) -> Option<Arc<Vec<LiveField>>> {
     let definitions = fleet.live_fields().get(target.name)?;
+    let running = target.bundle.running(target.record.number);
     let is_connected = target.connection.is_some_and(|connection| connection.connected);
-    let (received, missing) = if !target.bundle.assigned().contains_key(&target.record.number) {
+    let (received, missing) = if running.is_none() {
         (None, &UNASSIGNED)
     } else if is_connected && target.record.supported_rules() < SPOKE_RULES {
         (None, &TOO_OLD)
     } else {
-        (replica.live_fields(target.cluster, target.name), if is_connected { &PENDING } else { &OFFLINE })
+        (
+            replica.live_fields(target.cluster, running.map_or(target.name, |(name, _)| name)),
+            if is_connected { &PENDING } else { &OFFLINE },
+        )
     };
     let received = received.filter(|(received, _)| received.session.incarnation == target.record.incarnation);
     let field = |definition: &FieldDefinition| {

@@ -1,8 +1,9 @@
 //! Describes how far clusters have pulled a rollout's images.
 
-use hub_core::state::rollout::Rollout;
 use proto_model::prepull::{Cause, Problem, Progress};
 
+use super::bundle_stage::BundleStage;
+use super::context::Context;
 use super::hold_kind::{Hold, HoldKind};
 use super::message::{Message, advice};
 use super::words::count_clusters;
@@ -33,10 +34,15 @@ pub(super) fn describe(progress: &Progress) -> String {
 }
 
 /// Adds a cluster's progress to its hold. A failure replaces an ordinary wait, so that it is fixed before the window.
-pub(super) fn add_to_hold(rollout: &Rollout, cluster: u32, hold: &mut Hold) {
-    let Some(progress) = rollout.prepulls.progress.get(&cluster) else { return };
+pub(super) fn add_to_hold(stage: BundleStage<'_>, cluster: u32, hold: &mut Hold) {
+    let pulled = stage.place(cluster).and_then(|place| stage.bundle.pull_progress.get(&place));
+    let is_newest = |(content, _): &&(_, Progress)| stage.newest().is_some_and(|newest| newest.content == *content);
+    let Some((_, progress)) = pulled.filter(is_newest) else { return };
     match hold.kind {
-        HoldKind::Images if !progress.is_complete() => hold.message = describe(progress).into(),
+        // A cluster that is late with its images counts as unfit, so that its wave goes on.
+        HoldKind::Images | HoldKind::ClusterValue if !progress.is_complete() => {
+            (hold.kind, hold.message) = (HoldKind::Images, describe(progress).into());
+        }
         HoldKind::Wave | HoldKind::Window if progress.problem.is_some() => {
             (hold.kind, hold.message) = (HoldKind::Images, describe(progress).into());
             (hold.until_unix_millis, hold.blocking_wave) = (None, None);
@@ -49,9 +55,14 @@ pub(super) fn add_to_hold(rollout: &Rollout, cluster: u32, hold: &mut Hold) {
 }
 
 /// It names no cluster or image, because a caller's scope may not cover them.
-pub(super) fn describe_failures(name: &str, rollout: &Rollout) -> Option<Message> {
-    let available = rollout.prepulls.progress.iter().filter(|(cluster, _)| !rollout.deferred.contains(**cluster));
-    let mut problems = available.filter_map(|(_, progress)| progress.problem.as_ref());
+#[must_use]
+pub fn describe_failures(context: &Context<'_>, name: &str) -> Option<Message> {
+    let stage = context.stage(name)?;
+    let unfinished =
+        stage.app.live().iter().filter(|release| release.is_open(stage.stage) && !release.has_finished(stage.stage));
+    let contents = Vec::from_iter(unfinished.map(|release| release.content));
+    let current = stage.bundle.pull_progress.values().filter(|(content, _)| contents.contains(content));
+    let mut problems = current.filter_map(|(_, progress)| progress.problem.as_ref());
     let (cause, _) = wording(problems.next()?.cause);
     let clusters = count_clusters(1 + problems.count() as u64);
     Some(Message::new(format!("{clusters} cannot pull images ({cause})")).advise(advice(

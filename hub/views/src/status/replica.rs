@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::planner::PlannerInputs;
-use hub_core::planner::guard::Facts;
+use hub_core::inputs::PlannerInputs;
 use hub_core::state::{Cluster, Fleet, SessionId};
+use hub_delivery::{Bodies, Cache};
 use hub_desired::source::catalog::DefectReason;
 use proto_model::live_fields::{FieldReport, Reading};
 use proto_model::{Digest, Report};
@@ -13,7 +13,7 @@ use proto_model::{Digest, Report};
 pub(super) const RECONNECTING: &str = "waiting for the spoke to reconnect after a restart or failover of the hub";
 
 /// A replica's unreplicated data. Everything except connections is optional.
-pub trait StatusSource: Facts {
+pub trait StatusSource: Bodies {
     /// `None` if the cluster never connected to this replica.
     fn connection(&self, cluster: &str) -> Option<Connection>;
 
@@ -44,6 +44,14 @@ pub trait StatusSource: Facts {
     fn planner_inputs(&self) -> PlannerInputs {
         PlannerInputs::default()
     }
+    /// Lends a view the variants that earlier ones have decoded.
+    fn take_cache(&self) -> Cache {
+        Cache::default()
+    }
+
+    /// Takes back the cache that a view has used.
+    fn keep_cache(&self, _cache: Cache) {}
+
     /// The first defect of each bundle, by full name, read from a head's defects body.
     fn defects(&self, _body: &Digest) -> BTreeMap<String, Defect> {
         BTreeMap::new()

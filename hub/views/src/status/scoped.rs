@@ -9,22 +9,14 @@ use std::sync::Arc;
 use hub_core::access::{Coverage, Visible};
 use hub_core::per_cluster::STILL_RENDERING;
 use hub_core::state::Fleet;
-use hub_core::state::rollout::Rollout;
-use hub_desired::goal::Bits;
 use hub_desired::source::catalog::DefectReason;
 
 use super::bundle_view::BundleView;
 use super::cluster_view::ClusterView;
 use super::deployment::Deployment;
 use super::hold_kind::{Hold, HoldKind};
-use super::message::Message;
-use super::rollout_progress::{Availability, Progress};
-use super::rollout_state::RolloutState;
-use super::rollout_stop::active_rollout;
 use super::rollout_summary::RolloutSummary;
-use super::words::count_clusters;
-
-pub(super) const STOPPED: &str = "the rollout has stopped; it includes clusters outside your scope";
+pub(super) use super::words::STOPPED;
 
 /// The replacement for the message of a defect that can name clusters outside the scope.
 pub(super) fn defect_message(reason: Option<DefectReason>) -> &'static str {
@@ -40,7 +32,6 @@ fn hold_message(kind: HoldKind, defect: Option<DefectReason>) -> Option<&'static
     match kind {
         HoldKind::Failed | HoldKind::Aborted => Some(STOPPED),
         HoldKind::Wave => Some("waiting for an earlier wave or rollout"),
-        HoldKind::ProofLapsed => Some("the release has failed in an earlier stage or wave since it passed there"),
         HoldKind::Slot => Some("waiting for a free slot in the wave (maxConcurrent)"),
         HoldKind::Defect => Some(defect_message(defect)),
         _ => None,
@@ -95,7 +86,8 @@ fn deployment(fleet: &Fleet, visible: &Visible, view: &mut BundleView, is_partia
     }
 }
 
-fn masked_summary(fleet: &Fleet, visible: &Visible, summary: RolloutSummary) -> RolloutSummary {
+fn masked_summary(fleet: &Fleet, visible: &Visible, mut summary: RolloutSummary) -> RolloutSummary {
+    summary.earlier.iter_mut().for_each(|one| one.message = one.message.masked(|text| visible.mask(fleet, text)));
     let notes = summary.notes.iter().map(|note| visible.mask(fleet, note)).collect();
     let failing = summary.failing.map(|failing| failing.masked(fleet, visible));
     RolloutSummary { message: summary.message.masked(|text| visible.mask(fleet, text)), failing, notes, ..summary }
@@ -108,60 +100,9 @@ pub fn rollout_summary(
     (visible, coverage): (&Visible, &Coverage),
     summary: RolloutSummary,
 ) -> Option<RolloutSummary> {
-    let covered = match coverage {
-        Coverage::None => return None,
-        Coverage::Full => return Some(masked_summary(fleet, visible, summary)),
-        Coverage::Part(covered) => covered,
-    };
-    let (bundle, availability) =
-        (fleet.bundles().get(&summary.bundle)?, Availability::new(fleet, summary.disconnected.0.clone()));
-    let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
-    let (healthy, failed) = (progress.on_release(bundle), progress.counted_as_failed(bundle, &availability));
-    let restored = progress.restored(bundle);
-    let [all, healthy, failed] = [progress.all, healthy, failed].map(|clusters| clusters & covered);
-    let remaining = &all - &healthy - progress.ready_when_last_seen;
-    let is_in_progress = rollout.is_some_and(Rollout::is_in_progress);
-    let is_own_wave = rollout.is_some_and(|rollout| !rollout.members.0.is_disjoint(covered));
-    let (state, message) = match summary.state {
-        RolloutState::Paused => (summary.state, summary.message),
-        RolloutState::AwaitingApproval if is_own_wave => (summary.state, summary.message),
-        RolloutState::AwaitingApproval => (summary.state, "a wave outside your scope is waiting for approval".into()),
-        RolloutState::RollingBack | RolloutState::RolledBack | RolloutState::Aborted | RolloutState::Blocked => {
-            (summary.state, STOPPED.into())
-        }
-        RolloutState::Failed if is_in_progress || !bundle.assignments.unrestored().is_empty() => {
-            (summary.state, STOPPED.into())
-        }
-        _ if is_in_progress => (RolloutState::Running, "a wave is running".into()),
-        _ if !failed.is_empty() => (RolloutState::Failed, format!("{} failed", count_clusters(failed.len())).into()),
-        _ if all.is_empty()
-            && bundle.goals.promoted_from().is_some()
-            && bundle.goals.latest_goal().keys().any(|cluster| covered.contains(*cluster)) =>
-        {
-            (RolloutState::Running, "waiting for the first promotion".into())
-        }
-        _ if remaining.is_empty() => (RolloutState::Succeeded, Message::default()),
-        _ if remaining.is_subset(&availability.disconnected) => {
-            (RolloutState::Incomplete, format!("{} offline or not joined", count_clusters(remaining.len())).into())
-        }
-        _ => (RolloutState::Running, format!("{} not ready", count_clusters(remaining.len())).into()),
-    };
-    Some(RolloutSummary {
-        stopped_commit: if state == summary.state { summary.stopped_commit } else { String::new() },
-        restored_clusters: summary.restored_clusters.map(|_| restored.intersection_len(covered)),
-        state,
-        message,
-        wave: if is_own_wave { summary.wave } else { String::new() },
-        awaited_clusters: Vec::new(),
-        is_up_to_date: !super::rollout_progress::outdated(bundle).any(|cluster| covered.contains(cluster)),
-        // Callers that have the reports add it with `failing_within`.
-        failing: None,
-        notes: Vec::new(),
-        disconnected: Bits::default(),
-        clusters: all.len(),
-        healthy_clusters: healthy.len(),
-        failed_clusters: failed.len(),
-        unrendered_clusters: fleet.delivery().pending_clusters(bundle).intersection_len(&all),
-        ..summary
-    })
+    match coverage {
+        Coverage::None => None,
+        Coverage::Full => Some(masked_summary(fleet, visible, summary)),
+        Coverage::Part(covered) => summary.within(fleet, covered),
+    }
 }

@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 
 use hub_core::access::{Coverage, Visible};
-use hub_core::planner::guard;
-use hub_core::state::{Bundle, Fleet};
+use hub_core::state::Fleet;
+use hub_delivery::facts::{Bundle, Status};
 use hub_desired::source::selector::Selector;
+use hub_releases::facts::{Clusters, Union, places};
+use hub_releases::rules::holds::Hold as EngineHold;
+use proto_model::verdict::Verdict;
 use proto_model::{Digest, Health, Sync};
-use roaring::RoaringBitmap;
 
-use super::replica::{Connection, Defect, StatusSource, defects};
-use super::rollout_holds::RolloutHolds;
-use super::target::ClusterBundle;
+use super::bundle_stage::{BundleStage, members, outdated};
+use super::context::Context;
+use super::hold;
+use super::replica::StatusSource;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BundleSummary {
@@ -47,23 +50,20 @@ pub struct BundleQuery {
     pub visible: Option<Visible>,
 }
 
-/// Settled clusters are counted from bitmaps; only the others are examined one by one.
+/// Settled and waiting clusters are counted from bitmaps; only the others are examined one by one.
 #[must_use]
 pub fn bundles(fleet: &Fleet, replica: &dyn StatusSource, query: &BundleQuery) -> Vec<BundleSummary> {
-    let holds = RolloutHolds::new(fleet, replica.planner_inputs());
-    let counter = Counter { fleet, replica, holds, connections: Connections::of(fleet, replica) };
-    let defects = defects(fleet, replica);
-    let matching = fleet.clusters().values().filter(|cluster| cluster.matches_filter(&query.selector));
-    let matching: RoaringBitmap = matching.map(|cluster| cluster.number).collect();
+    let context = Context::new(fleet, replica);
+    let (mut matching, mut connected) = (Clusters::new(), Clusters::new());
+    for (name, cluster) in fleet.clusters().iter().filter(|(_, cluster)| cluster.matches_filter(&query.selector)) {
+        matching.insert(cluster.number);
+        connected.extend(replica.connection(name).filter(|one| one.connected).map(|_| cluster.number));
+    }
     let mut summaries = Vec::new();
-    for (name, bundle) in fleet.bundles() {
-        if !query.bundles.is_empty() && !query.bundles.contains(name) {
-            continue;
-        }
+    for (name, bundle) in fleet.bundles().filter(|(name, _)| query.bundles.is_empty() || query.bundles.contains(*name))
+    {
         let coverage = query.visible.as_ref().map_or(Coverage::Full, |visible| visible.coverage(fleet, name));
-        let mut counted = bundle.goals.latest_goal().key_set() | bundle.assigned().key_set();
-        counted |= &bundle.assignments.removing().0;
-        counted &= &matching;
+        let mut counted = members(bundle) & &matching;
         match &coverage {
             Coverage::None => continue,
             Coverage::Part(covered) => counted &= covered,
@@ -72,82 +72,59 @@ pub fn bundles(fleet: &Fleet, replica: &dyn StatusSource, query: &BundleQuery) -
         if counted.is_empty() && query.selector != Selector::default() {
             continue;
         }
-        let mut summary = counter.summary(name, bundle, defects.get(name), &counted);
+        let mut summary = summary(&context, bundle, &counted, &connected);
         if coverage == Coverage::Full {
-            let held = guard::held(fleet, bundle);
-            summary.held_digest = (!held.is_empty()).then(|| guard::held_digest(&held));
+            let held = context.held_deletions(name);
+            summary.held_digest = (!held.is_empty()).then(|| hub_delivery::held_digest(&held));
         }
         summaries.push(summary);
     }
     summaries
 }
 
-/// The connections of all clusters, by number.
-struct Connections {
-    all: Vec<(u32, Option<Connection>)>,
-    connected: RoaringBitmap,
+fn summary(context: &Context<'_>, bundle: &Bundle, counted: &Clusters, connected: &Clusters) -> BundleSummary {
+    let name = &bundle.spec.name;
+    let head = context.fleet.sources().get(bundle.spec.source()).and_then(|source| source.head.as_ref());
+    let with = |status: Status| bundle.with_status(status) & counted;
+    let targeted = bundle.wanted.clusters() & counted;
+    let current = &targeted - outdated(bundle);
+    let (applied, healthy) = (with(Status::Sync(Sync::Applied)), with(Status::Health(Health::Healthy)) & connected);
+    let stage = context.stage(name);
+    let suspected = stage.map(|stage| places::clusters_of(&context.suspects(stage.app).undecided)).unwrap_or_default();
+    let settled = (&current & &applied & &healthy & with(Status::Verdict(Verdict::Passing))) - suspected;
+    let waiting = context.waiting(name);
+    let waiting = waiting
+        .iter()
+        .filter(|one| !matches!(one.hold, EngineHold::Offline | EngineHold::Obstacle(_)))
+        .map(|one| &one.clusters)
+        .union();
+    let waiting = waiting & (&targeted - &current);
+    let is_held = |number: &u32| hold::view(context, name, *number).is_some_and(|view| view.hold.is_some());
+    BundleSummary {
+        bundle: name.clone(),
+        commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
+        change_commit: stage.map(change_commit).unwrap_or_default().to_owned(),
+        path: bundle.spec.path.clone(),
+        clusters: targeted.len(),
+        current: current.len(),
+        applied: applied.len(),
+        healthy: healthy.len(),
+        // A defect holds settled clusters too, because the content at the head is unknown.
+        held: match context.defect(name) {
+            Some(_) => counted.len(),
+            None => waiting.len() + (counted - settled - &waiting).iter().filter(is_held).count() as u64,
+        },
+        held_digest: None,
+        failed: with(Status::Sync(Sync::Failed)).len(),
+    }
 }
 
-impl Connections {
-    fn of(fleet: &Fleet, replica: &dyn StatusSource) -> Self {
-        let mut all: Vec<(u32, Option<Connection>)> =
-            fleet.clusters().iter().map(|(name, known)| (known.number, replica.connection(name))).collect();
-        all.sort_by_key(|(number, _)| *number);
-        let is_connected = |one: &Option<Connection>| one.as_ref().is_some_and(|one| one.connected);
-        let connected = all.iter().filter(|(_, one)| is_connected(one)).map(|(number, _)| *number).collect();
-        Self { all, connected }
-    }
-
-    fn get(&self, number: u32) -> Option<&Connection> {
-        let at = self.all.binary_search_by_key(&number, |(number, _)| *number).ok()?;
-        self.all.get(at)?.1.as_ref()
-    }
-}
-
-struct Counter<'a> {
-    fleet: &'a Fleet,
-    replica: &'a dyn StatusSource,
-    holds: RolloutHolds<'a>,
-    connections: Connections,
-}
-
-impl Counter<'_> {
-    fn summary(&self, name: &str, bundle: &Bundle, defect: Option<&Defect>, counted: &RoaringBitmap) -> BundleSummary {
-        let source = self.fleet.sources().get(name.split('/').next().unwrap_or_default());
-        let head = source.and_then(|source| source.head.as_ref());
-        let goal = bundle.goals.latest_goal();
-        let targeted = goal.key_set() & counted;
-        let current = &targeted - goal.changed_set(bundle.assigned());
-        let applied = counted & &*bundle.reports.with_sync(Sync::Applied);
-        let healthy = counted & &*bundle.reports.with_health(Health::Healthy) & &self.connections.connected;
-        let settled = (&current & &applied & &healthy & bundle.passing()) - &bundle.assignments.removing().0;
-        BundleSummary {
-            bundle: name.to_owned(),
-            commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
-            change_commit: bundle.past.last_commit().unwrap_or_default().to_owned(),
-            path: bundle.declaration.path().to_owned(),
-            clusters: targeted.len(),
-            current: current.len(),
-            applied: applied.len(),
-            healthy: healthy.len(),
-            // A defect holds settled clusters too, because the content at the head is unknown.
-            held: if defect.is_some() { counted.len() } else { self.count_holds(name, bundle, &(counted - settled)) },
-            held_digest: None,
-            failed: counted.intersection_len(&bundle.reports.with_sync(Sync::Failed)),
-        }
-    }
-
-    fn count_holds(&self, name: &str, bundle: &Bundle, clusters: &RoaringBitmap) -> u64 {
-        // Counting a guard hold does not require computing its deletions.
-        let guarded = RoaringBitmap::from_iter(bundle.deletions.held().keys()) & clusters;
-        let others = clusters - &guarded;
-        self.holds.set_scope(others.clone());
-        let is_held = |number: &u32| {
-            let Some((cluster, record)) = self.fleet.by_number(*number) else { return false };
-            let connection = self.connections.get(*number);
-            let target = ClusterBundle { cluster, record, name, bundle, connection, defect: None };
-            target.view(self.fleet, self.replica, &self.holds).is_some_and(|view| view.hold.is_some())
-        };
-        guarded.len() + others.iter().filter(is_held).count() as u64
-    }
+/// The commit of the last release that changed this bundle, and not only others of its application.
+fn change_commit(stage: BundleStage<'_>) -> &str {
+    let goals =
+        stage.app.releases.iter().rev().map(|release| (release.number, stage.bundle.goals.get(&release.content)));
+    let newest = goals.clone().next().and_then(|(_, goal)| goal);
+    let is_same = |goal: Option<&_>| newest.zip(goal).is_some_and(|(newest, goal)| newest.differences(goal).is_empty());
+    let first = goals.clone().take_while(|(_, goal)| is_same(*goal)).last().or(goals.clone().next());
+    first.map_or("", |(number, _)| stage.commit(number))
 }

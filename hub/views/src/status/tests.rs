@@ -1,22 +1,18 @@
 //! Tests of status views: commits, holds and their messages.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod rollout_holds;
+mod holds;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use hub_core::planner::guard::Facts;
-use hub_core::publish::{self, DesiredBundle};
-use hub_core::state::Fleet;
-use hub_core::state::command::{
-    Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Quarantine,
-};
-use hub_desired::goal::Pair;
-use hub_desired::removals::Identities;
-use proto_model::{Digest, GroupKind, Health, Identity, ObjectProblem, ProblemParts, ProblemReason, Report, Sync};
+use hub_core::state::command::{Command, OperatorAction, Quarantine};
+use proto_model::{Health, ObjectProblem, ProblemParts, ProblemReason, Sync};
 
+use super::test_world::{START_UNIX_MILLIS, World};
 use super::*;
+
+const SITE: &str = "site-0";
+const WEB: &str = "main/web";
 
 /// With the fields that a spoke sends beside this message.
 fn reported_problem(message: &str) -> ObjectProblem {
@@ -32,150 +28,72 @@ fn reported_problem(message: &str) -> ObjectProblem {
     problem
 }
 
+/// A [`World`] that settles after each change. Its first cluster and `main/web` are the subject.
 struct Fixture {
-    fleet: Fleet,
-    connections: BTreeMap<String, Connection>,
-    reports: BTreeMap<(String, String), Arc<Report>>,
-    since: BTreeMap<String, u64>,
-    defects: BTreeMap<String, Defect>,
-}
-
-impl Default for Fixture {
-    fn default() -> Self {
-        Self {
-            fleet: Fleet::new("h"),
-            connections: BTreeMap::new(),
-            reports: BTreeMap::new(),
-            since: BTreeMap::new(),
-            defects: BTreeMap::new(),
-        }
-    }
-}
-
-impl Facts for Fixture {
-    fn required_rules(&self, variant: &Digest) -> Option<u32> {
-        Some(if *variant == pair("new feature").variant { 2 } else { 0 })
-    }
-
-    fn identities(&self, _: &Pair) -> Option<Arc<Identities>> {
-        let identity =
-            Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name: "web".into() };
-        Some(Arc::new([identity].into_iter().collect()))
-    }
-}
-
-impl StatusSource for Fixture {
-    fn connection(&self, cluster: &str) -> Option<Connection> {
-        self.connections.get(cluster).cloned()
-    }
-    fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
-        self.reports.get(&(cluster.to_owned(), bundle.to_owned())).cloned()
-    }
-    fn since_unix_millis(&self, _: &str, bundle: &str) -> Option<u64> {
-        self.since.get(bundle).copied()
-    }
-    fn defects(&self, _: &Digest) -> BTreeMap<String, Defect> {
-        self.defects.clone()
-    }
-}
-
-fn pair(name: &str) -> Pair {
-    Pair { variant: Digest::of(name.as_bytes()), variables: Digest::default() }
+    world: World,
+    first_commit: String,
 }
 
 impl Fixture {
-    /// One declared cluster `a`, connected and joined, with bundle `main/web` published.
+    /// One cluster, which has been given `main/web`.
     fn new() -> Self {
-        let mut fixture = Self::default();
-        fixture.apply(Command::Source {
-            source: "main".into(),
-            url: "/r".into(),
-            reference: "main".into(),
-            path: String::new(),
-            verified: false,
-        });
-        let declared = BTreeMap::from([("a".to_owned(), BTreeMap::new())]);
-        fixture.apply(publish::declare(&fixture.fleet, "main", &declared).unwrap());
-        fixture.fleet.edit_for_test().clusters.get_mut("a").unwrap().key = Some(Digest::default());
-        fixture.publish("c1", Some("v1"));
-        fixture.move_all();
-        fixture.connect(true);
+        Self::with_clusters(1)
+    }
+
+    fn with_clusters(size: usize) -> Self {
+        let mut fixture = Self { world: World::new(1, size), first_commit: String::new() };
+        fixture.first_commit = fixture.release(None);
         fixture
     }
 
-    fn apply(&mut self, command: Command) {
-        let entry = Entry { parent: self.fleet.revision(), at_unix_millis: 5_000, commands: vec![command] };
-        let entry = self.fleet.decide(entry);
-        self.fleet.apply(&entry).unwrap();
+    fn commit(&mut self) -> String {
+        let commit = self.world.commit();
+        self.world.settle();
+        commit
     }
 
-    fn publish(&mut self, commit: &str, variant: Option<&str>) {
-        let wanted = |variant| DesiredBundle {
-            path: "web".into(),
-            goal: vec![(pair(variant), [0].into())],
-            ..DesiredBundle::default()
-        };
-        let head = publish::Head {
-            source: "main".into(),
-            commit: commit.into(),
-            bundles: variant.map(|variant| ("main/web".to_owned(), wanted(variant))).into_iter().collect(),
-            ..publish::Head::default()
-        };
-        for command in publish::publish(&self.fleet, &head) {
-            self.apply(command);
-        }
+    fn release(&mut self, policy: Option<&'static str>) -> String {
+        self.world.edit(WEB, 1, false, policy);
+        self.commit()
     }
 
-    fn move_all(&mut self) {
-        let moves = hub_core::state::command::BundleMoves {
-            bundle: "main/web".into(),
-            clusters: hub_desired::goal::Bits([0].into()),
-            ..hub_core::state::command::BundleMoves::default()
-        };
-        self.apply(Command::Move(moves));
+    fn remove(&mut self) -> String {
+        self.world.bundles.clear();
+        self.commit()
+    }
+
+    fn undeclare(&mut self) {
+        self.world.declared = BTreeMap::new();
+        self.world.declare();
+    }
+
+    fn act(&mut self, action: OperatorAction) {
+        self.world.request(action);
+        self.world.settle();
     }
 
     fn connect(&mut self, connected: bool) {
-        let connection = Connection { connected, seen_unix_millis: 7_000, ..Connection::default() };
-        self.connections.insert("a".into(), connection);
+        self.world.connect(SITE, connected);
+        self.world.replica.connections.get_mut(SITE).unwrap().seen_unix_millis = 7_000;
+        self.world.settle();
     }
 
-    fn see(&mut self, variant: &str, sync: Sync, health: Health, problem: Option<&str>) {
-        let generation = self.fleet.clusters()["a"].generation;
-        // A spoke reports both the flag and the details of a local suspension.
-        let suspended = problem.is_some_and(|text| text.starts_with("is suspended"));
-        let flags = u16::from(suspended) << 1;
-        self.apply(Command::Observe(Observations {
-            bundles: vec!["main/web".into()],
-            items: vec![Observation { cluster: 0, bundle: 0, generation, status: Some(Observed(sync, health, flags)) }],
-        }));
-        let problems = problem.map(reported_problem);
-        let report = Report {
-            bundle: "main/web".into(),
-            generation,
-            variant: Some(pair(variant).variant),
-            variables: Digest::default(),
-            sync,
-            health,
-            drifted: false,
-            suspended,
-            installed: true,
-            objects: 1,
-            problems: problems.into_iter().collect(),
-            problems_more: 0,
-            release: Default::default(),
-            since_unix_millis: 9_000,
-        };
-        self.reports.insert(("a".into(), "main/web".into()), Arc::new(report));
+    fn see(&mut self, sync: Sync, health: Health, problem: Option<&str>) {
+        self.world.report_problem(SITE, WEB, (sync, health), problem.map(reported_problem));
+        self.world.settle();
+    }
+
+    fn cluster(&self, name: &str) -> ClusterView {
+        clusters(&self.world.fleet, &self.world.replica, &[name.into()], &[WEB.into()]).remove(0)
     }
 
     fn defect(&mut self, since_unix_millis: Option<u64>) {
         let message = "web/drover.yaml:5: unknown field".into();
-        self.defects.insert("main/web".into(), Defect { message, reason: None, since_unix_millis });
+        self.world.replica.defects.insert("main/web".into(), Defect { message, reason: None, since_unix_millis });
     }
 
     fn bundle(&self) -> BundleView {
-        clusters(&self.fleet, self, &[], &[]).remove(0).bundles.remove(0)
+        self.cluster(SITE).bundles.remove(0)
     }
 
     /// The hold as one line: kind, since, message.
@@ -193,7 +111,7 @@ impl Fixture {
 #[test]
 fn settled_bundle_has_no_hold() {
     let mut fixture = Fixture::new();
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.see(Sync::Applied, Health::Healthy, None);
     assert!(fixture.bundle().is_settled());
     assert_eq!(fixture.hold(), "none");
 }
@@ -201,32 +119,33 @@ fn settled_bundle_has_no_hold() {
 #[test]
 fn commit_follows_the_head_while_content_is_unchanged() {
     let mut fixture = Fixture::new();
-    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c1"));
-    fixture.publish("c2", Some("v1"));
-    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c2"));
-    fixture.publish("c3", Some("v2"));
-    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c1"), "the commit that brought this content");
-    fixture.move_all();
-    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c3"));
-    fixture.publish("c4", Some("v2"));
-    fixture.publish("c5", None);
-    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c3"), "the commit that brought this content");
+    let commits =
+        |fixture: &Fixture| (fixture.bundle().commit.as_deref().map(str::to_owned), fixture.bundle().newest_commit);
+    let first = Some(fixture.first_commit.clone());
+    assert_eq!(commits(&fixture), (first.clone(), first.clone()));
+    let unrelated = Some(fixture.commit());
+    assert_eq!(commits(&fixture), (first.clone(), unrelated.clone()));
+    fixture.connect(false);
+    let second = Some(fixture.release(None));
+    assert_eq!(commits(&fixture), (first, unrelated), "the last commit with the assigned content");
+    fixture.connect(true);
+    assert_eq!(commits(&fixture), (second.clone(), second));
 }
 
 #[test]
 fn dependency_hold_uses_the_spoke_message() {
     let mut fixture = Fixture::new();
     let message = "waits for bundle main/db (healthy)";
-    fixture.see("v1", Sync::Waiting, Health::Progressing, Some(message));
-    assert_eq!(fixture.hold(), format!("dependency 9000 {message}"));
+    fixture.see(Sync::Waiting, Health::Progressing, Some(message));
+    assert_eq!(fixture.hold(), format!("dependency 1 {message}"));
 }
 
 #[test]
 fn owner_hold_uses_the_spoke_message() {
     let mut fixture = Fixture::new();
     for message in ["exists, not ours: ConfigMap shop/web", "belongs to bundle main/db of this cluster"] {
-        fixture.see("v1", Sync::Failed, Health::Degraded, Some(message));
-        assert_eq!(fixture.hold(), format!("owner 9000 {message}"));
+        fixture.see(Sync::Failed, Health::Degraded, Some(message));
+        assert_eq!(fixture.hold(), format!("owner 1 {message}"));
     }
 }
 
@@ -240,7 +159,7 @@ fn offline_hold_starts_at_the_last_message() {
 #[test]
 fn health_is_unknown_while_disconnected() {
     let mut fixture = Fixture::new();
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.see(Sync::Applied, Health::Healthy, None);
     assert_eq!((fixture.hold().as_str(), fixture.bundle().health), ("none", Health::Healthy));
     fixture.connect(false);
     assert_eq!(fixture.hold(), "offline 7000 the spoke is not connected");
@@ -250,29 +169,23 @@ fn health_is_unknown_while_disconnected() {
 #[test]
 fn defect_holds_the_bundle_at_the_commit_that_introduced_it() {
     let mut fixture = Fixture::new();
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
-    fixture.publish("c2", Some("v1"));
-    assert_eq!((fixture.hold().as_str(), fixture.bundle().newest_commit.as_deref()), ("none", Some("c2")));
+    fixture.see(Sync::Applied, Health::Healthy, None);
+    let unrelated = fixture.commit();
+    assert_eq!((fixture.hold().as_str(), fixture.bundle().newest_commit.as_deref()), ("none", Some(&*unrelated)));
     fixture.defect(Some(8_000));
     let expected =
         "defect 8000 web/drover.yaml:5: unknown field (the cluster keeps its current release until this is fixed)";
     assert_eq!(fixture.hold(), expected);
-    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some("c1"));
+    assert_eq!(fixture.bundle().newest_commit.as_deref(), Some(&*fixture.first_commit));
 }
 
 #[test]
 fn guard_hold_lists_objects_and_the_approve_command() {
     let mut fixture = Fixture::new();
-    fixture.publish("c2", None);
-    let moves = hub_core::state::command::BundleMoves {
-        bundle: "main/web".into(),
-        held: vec![(1, hub_desired::goal::Bits([0].into()))],
-        ..hub_core::state::command::BundleMoves::default()
-    };
-    fixture.apply(Command::Move(moves));
+    fixture.remove();
     let hold = fixture.bundle().hold.as_deref().cloned().unwrap();
     assert_eq!(hold.kind, HoldKind::Guard);
-    assert_eq!(hold.objects, ["ConfigMap shop/web"]);
+    assert_eq!(hold.objects, ["ConfigMap shop/web-0"]);
     assert_eq!(
         hold.message,
         "held by the deletion guard: 1 object would be deleted, which is everything the bundle has in this \
@@ -282,27 +195,33 @@ fn guard_hold_lists_objects_and_the_approve_command() {
 
 #[test]
 fn undeclared_quarantined_and_revoked_clusters_are_held() {
-    let kind = |fixture: &Fixture| clusters(&fixture.fleet, fixture, &[], &[]).remove(0).hold.map(|one| one.kind);
+    let kind = |fixture: &Fixture| fixture.cluster(SITE).hold.map(|one| one.kind);
     let mut fixture = Fixture::new();
-    fixture.apply(publish::declare(&fixture.fleet, "main", &BTreeMap::new()).unwrap());
+    fixture.undeclare();
     assert_eq!(kind(&fixture), Some(HoldKind::DeclarationRemoved));
-    fixture.apply(Command::Quarantine { cluster: "a".into(), reason: Quarantine::DuplicateIdentity, incarnation: 0 });
+    fixture.world.queue.push(Command::Quarantine {
+        cluster: SITE.into(),
+        reason: Quarantine::DuplicateIdentity,
+        incarnation: 0,
+    });
+    fixture.world.settle();
     assert_eq!(kind(&fixture), Some(HoldKind::DuplicateIdentity));
-    fixture.fleet.edit_for_test().clusters.get_mut("a").unwrap().revoked = true;
+    fixture.act(OperatorAction::RevokeCluster(SITE.into()));
     assert_eq!(kind(&fixture), Some(HoldKind::Revoked));
 }
 
 #[test]
 fn too_old_nack_gives_a_spoke_too_old_hold() {
     let mut fixture = Fixture::new();
-    fixture.connections.get_mut("a").unwrap().nack = Some("spoke too old: binding 2".to_owned().into());
+    fixture.world.replica.connections.get_mut(SITE).unwrap().nack = Some("spoke too old: binding 2".to_owned().into());
     assert!(fixture.hold().starts_with("spokeTooOld"));
 }
 
 #[test]
 fn goal_needing_a_newer_spoke_names_the_next_step() {
     let mut fixture = Fixture::new();
-    fixture.publish("c2", Some("new feature"));
+    fixture.world.apply_rules = 2;
+    fixture.release(None);
     let hold = fixture.hold();
     assert!(hold.starts_with("spokeTooOld") && hold.contains("version 2: the spoke supports version 1"), "{hold}");
 }
@@ -310,9 +229,9 @@ fn goal_needing_a_newer_spoke_names_the_next_step() {
 #[test]
 fn age_matches_the_displayed_status() {
     let mut fixture = Fixture::new();
-    fixture.since.insert("main/web".into(), 3_000);
+    fixture.world.replica.since_unix_millis = Some(3_000);
     assert_eq!(fixture.bundle().since_unix_millis(), None, "no report yet");
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.see(Sync::Applied, Health::Healthy, None);
     assert_eq!(fixture.bundle().since_unix_millis(), Some(3_000), "not the time in the last report");
     fixture.connect(false);
     assert_eq!(fixture.bundle().since_unix_millis(), Some(7_000), "Unknown since the last message");
@@ -323,26 +242,21 @@ fn age_matches_the_displayed_status() {
 #[test]
 fn replaced_cluster_does_not_show_old_reports() {
     let mut fixture = Fixture::new();
-    fixture.since.insert("main/web".into(), 3_000);
-    fixture.see("v1", Sync::Waiting, Health::Progressing, Some("waits for bundle main/db (healthy)"));
-    let (request, actor, reason) = ("r".into(), "w".into(), String::new());
-    let operator_request = OperatorRequest {
-        groups: Vec::new(),
-        request,
-        actor,
-        reason,
-        action: OperatorAction::ReplaceCluster("a".into()),
-    };
-    let commands = vec![Command::Operator(operator_request)];
-    fixture.fleet.apply(&Entry { parent: fixture.fleet.revision(), at_unix_millis: 6_000, commands }).unwrap();
+    fixture.world.replica.since_unix_millis = Some(3_000);
+    fixture.see(Sync::Waiting, Health::Progressing, Some("waits for bundle main/db (healthy)"));
+    fixture.act(OperatorAction::ReplaceCluster(SITE.into()));
     let shown = fixture.bundle();
     assert_eq!((shown.sync, shown.since_unix_millis(), shown.report), (Sync::Pending, None, None));
-    assert!(fixture.hold().starts_with("offline 6000 the cluster has not joined yet"), "{}", fixture.hold());
+    assert!(
+        fixture.hold().starts_with(&format!("offline {} the cluster has not joined yet", START_UNIX_MILLIS + 1)),
+        "{}",
+        fixture.hold()
+    );
 }
 
 /// The applied, healthy and held counts of the only bundle.
 fn summary(fixture: &Fixture) -> (u64, u64, u64) {
-    let all = bundles(&fixture.fleet, fixture, &BundleQuery::default());
+    let all = bundles(&fixture.world.fleet, &fixture.world.replica, &BundleQuery::default());
     (all[0].applied, all[0].healthy, all[0].held)
 }
 
@@ -350,55 +264,40 @@ fn summary(fixture: &Fixture) -> (u64, u64, u64) {
 fn summary_counts_clusters() {
     let mut fixture = Fixture::new();
     assert_eq!(summary(&fixture), (0, 0, 0));
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
-    let all = bundles(&fixture.fleet, &fixture, &BundleQuery::default());
+    fixture.see(Sync::Applied, Health::Healthy, None);
+    let all = bundles(&fixture.world.fleet, &fixture.world.replica, &BundleQuery::default());
     assert_eq!((all[0].clusters, all[0].current, all[0].applied, all[0].healthy), (1, 1, 1, 1));
 }
 
 #[test]
 fn summary_does_not_count_disconnected_clusters_as_healthy() {
     let mut fixture = Fixture::new();
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.see(Sync::Applied, Health::Healthy, None);
     fixture.connect(false);
     assert_eq!(summary(&fixture), (1, 0, 1));
-    fixture.connections.clear();
+    fixture.world.replica.connections.clear();
     assert_eq!(summary(&fixture), (1, 0, 1));
 }
 
 #[test]
 fn summary_counts_every_kind_of_hold() {
     let mut fixture = Fixture::new();
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.see(Sync::Applied, Health::Healthy, None);
     assert_eq!(summary(&fixture).2, 0);
     fixture.defect(None);
     assert_eq!(summary(&fixture).2, 1, "a defect");
-    fixture.see("v1", Sync::Applied, Health::Degraded, None);
+    fixture.see(Sync::Applied, Health::Degraded, None);
     assert_eq!(summary(&fixture).2, 1, "a defect, and not healthy");
-    fixture.defects.clear();
+    fixture.world.replica.defects.clear();
     assert_eq!(summary(&fixture).2, 0);
-    fixture.see("v1", Sync::Waiting, Health::Progressing, Some("waits for bundle main/db (healthy)"));
+    fixture.see(Sync::Waiting, Health::Progressing, Some("waits for bundle main/db (healthy)"));
     assert_eq!(summary(&fixture).2, 1, "a dependency");
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
-    fixture.publish("c2", None);
-    assert_eq!(summary(&fixture).2, 0, "being removed");
-    let held = vec![(1, hub_desired::goal::Bits([0].into()))];
-    let moves = hub_core::state::command::BundleMoves { bundle: "main/web".into(), held, ..Default::default() };
-    fixture.apply(Command::Move(moves));
+    fixture.see(Sync::Applied, Health::Healthy, None);
+    fixture.remove();
     assert_eq!(summary(&fixture).2, 1, "the guard");
 }
 
 impl Fixture {
-    fn act(&mut self, action: OperatorAction) {
-        let request = format!("r{}", self.fleet.requests().len());
-        self.apply(Command::Operator(OperatorRequest {
-            groups: Vec::new(),
-            request,
-            actor: "ada".into(),
-            reason: "an audit".into(),
-            action,
-        }));
-    }
-
     fn suspensions(&self) -> Vec<String> {
         self.bundle().suspensions.into_iter().map(|one| one.message.into()).collect()
     }
@@ -407,45 +306,50 @@ impl Fixture {
 #[test]
 fn suspension_shows_end_actor_origin_and_resume_command() {
     let mut fixture = Fixture::new();
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.see(Sync::Applied, Health::Healthy, None);
     fixture.act(OperatorAction::Suspend {
-        cluster: "a".into(),
+        cluster: SITE.into(),
         bundle: Some("main/web".into()),
         duration_millis: 3_600_000,
     });
-    let message = "suspended until 1970-01-01T01:00:05Z by ada: an audit; run `drover resume a main/web` to end it";
+    let message =
+        "suspended until 2023-11-14T23:13:20Z by ann: an audit; run `drover resume site-0 main/web` to end it";
     let unconfirmed = format!("{message} (not yet confirmed by the spoke, which corrects drift until then)");
     assert_eq!((fixture.hold(), fixture.suspensions()), ("none".into(), vec![unconfirmed.clone()]));
     assert!(fixture.bundle().suspended);
-    fixture.publish("c2", Some("v2"));
-    assert_eq!(fixture.hold(), format!("suspended 5000 {unconfirmed}"));
+    fixture.release(None);
+    assert_eq!(fixture.hold(), format!("suspended {} {unconfirmed}", START_UNIX_MILLIS + 1));
     // The bundle is also suspended in the cluster, as reported by the spoke.
-    fixture.see("v1", Sync::Applied, Health::Healthy, Some("is suspended until 1970-01-01T02:00:00Z by root: night"));
+    fixture.see(Sync::Applied, Health::Healthy, Some("is suspended until 1970-01-01T02:00:00Z by root: night"));
     let local = "suspended in the cluster until 1970-01-01T02:00:00Z by root: night; run `drover-spoke resume` there \
              to end it";
     assert_eq!(fixture.suspensions(), [message, local]);
-    fixture.act(OperatorAction::Resume { cluster: "a".into(), bundle: Some("main/web".into()) });
+    fixture.act(OperatorAction::Resume { cluster: SITE.into(), bundle: Some("main/web".into()) });
     assert_eq!(fixture.hold(), format!("suspended ? {local}"));
 }
 
 #[test]
 fn suspension_of_a_cluster_covers_its_bundles() {
     let mut fixture = Fixture::new();
-    fixture.see("v1", Sync::Applied, Health::Healthy, None);
-    fixture.act(OperatorAction::Suspend { cluster: "a".into(), bundle: None, duration_millis: 3_600_000 });
+    fixture.see(Sync::Applied, Health::Healthy, None);
+    fixture.act(OperatorAction::Suspend { cluster: SITE.into(), bundle: None, duration_millis: 3_600_000 });
     assert!(fixture.bundle().suspended);
-    assert!(fixture.suspensions()[0].contains("by ada (whole cluster): an audit; run `drover resume a` to end it"));
-    let cluster = clusters(&fixture.fleet, &fixture, &[], &[]).remove(0);
+    assert!(
+        fixture.suspensions()[0].contains("by ann (whole cluster): an audit; run `drover resume site-0` to end it")
+    );
+    let cluster = fixture.cluster(SITE);
     assert_eq!(cluster.hold.map(|hold| hold.kind), Some(HoldKind::Suspended));
 }
 
 #[test]
 fn removal_hold_shows_what_it_waits_for() {
     let mut fixture = Fixture::new();
-    fixture.apply(publish::declare(&fixture.fleet, "main", &BTreeMap::new()).unwrap());
-    fixture.act(OperatorAction::Leave { cluster: "a".into(), deletes_objects: false });
+    fixture.undeclare();
+    fixture.act(OperatorAction::Leave { cluster: SITE.into(), deletes_objects: false });
     assert!(
-        fixture.hold().starts_with("leaving 5000 the cluster is being removed: its objects stay"),
+        fixture
+            .hold()
+            .starts_with(&format!("leaving {} the cluster is being removed: its objects stay", START_UNIX_MILLIS + 1)),
         "{}",
         fixture.hold()
     );

@@ -1,7 +1,9 @@
 //! Phrases that many views share.
 
-use hub_core::state::rollout::Attribution;
 use proto_model::plural::counted;
+
+/// Replaces the cause of a stop for a caller who may see only some of the clusters.
+pub(super) const STOPPED: &str = "the rollout has stopped; it includes clusters outside your scope";
 
 /// `1 cluster` or `2 clusters`.
 pub(super) fn count_clusters(count: u64) -> String {
@@ -16,6 +18,6 @@ pub(super) fn with_more(text: String, others: u64) -> String {
     }
 }
 
-pub(super) fn attributed_to(Attribution { actor, reason }: &Attribution) -> String {
+pub(super) fn attributed_to(actor: &str, reason: &str) -> String {
     if reason.is_empty() { format!("by {actor}") } else { format!("by {actor}: {reason}") }
 }

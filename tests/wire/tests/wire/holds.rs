@@ -71,17 +71,18 @@ fn cluster_window_holds_rollout_until_changed_or_expedited() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
-fn cluster_that_disconnects_mid_update_keeps_its_slot() -> Result<()> {
+fn cluster_that_disconnects_mid_update_frees_its_slot() -> Result<()> {
     let mut hub = start("waves: [{maxConcurrent: 1, approval: required}]", "")?;
     let second = commit(&hub, "two")?;
     wait_for_hold(&hub, "approval")?;
     // The stream stays open, but the spoke stops responding.
     sys::send_signal(hub.fleet.spoke_pid("a").context("spoke a is not running")?, libc::SIGSTOP)?;
     operate(&hub, &["rollout", "approve"])?;
-    wait_for_hold(&hub, "slot")?;
-    hub.fleet.kill_spoke("a");
-    wait_for("the cluster to count as silent", || Ok(rollout(&hub, "web")?["waves"][0]["offline"] == 1))?;
     ensure!(wait_for_hold(&hub, "slot")?["slots"] == 1);
+    hub.fleet.kill_spoke("a");
+    hub.fleet.wait("the next cluster to get the slot", |status| {
+        bundle(status, "b", "main/web").is_some_and(|item| item["change_commit"] == second.as_str())
+    })?;
     hub.fleet.start_spoke("a")?;
     hub.fleet.wait_settled(&second)?;
     let history: Json = serde_json::from_str(&hub.fleet.drover(&["history", "web", "-o", "json"])?)?;
@@ -102,10 +103,11 @@ fn rollback_pins_the_named_commit_despite_later_commits() -> Result<()> {
     ensure!(wait(&hub, "web", "done", 2)?["commit"] == first.as_str());
     ensure!(wait_for_hold(&hub, "pinned")?["by"] == "admin");
     wait_read(&hub, &commit(&hub, "four")?)?;
-    wait_read(&hub, &commit(&hub, "three")?)?;
+    let fix = commit(&hub, "five")?;
+    wait_read(&hub, &fix)?;
+    ensure!(wait_for_hold(&hub, "pinned")?["by"] == "admin");
     operate(&hub, &["rollback", "--unpin"])?;
-    ensure!(wait_for_hold(&hub, "aborted")?["by"] == "drover-hub");
-    Ok(())
+    hub.fleet.wait_settled(&fix).map(drop)
 }
 
 #[tokio::test]

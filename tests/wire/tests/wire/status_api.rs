@@ -43,7 +43,7 @@ fn declarations<'a>(clusters: impl IntoIterator<Item = (String, &'a str)>, bundl
     documents.map(|text| format!("---\napiVersion: drover.dev/v1alpha1\nkind: {text}\n")).collect()
 }
 
-/// Starts a hub with these clusters and the bundles `web` and `db`, and waits until all are assigned.
+/// Starts a hub with these clusters and the bundles `web` and `db`, and waits until it lists all deployments.
 async fn start<'a>(clusters: impl IntoIterator<Item = (String, &'a str)>) -> Result<(Hub, Client)> {
     let files = [
         ("drover.yaml", &*declarations(clusters, &["web", "db"])),
@@ -52,9 +52,9 @@ async fn start<'a>(clusters: impl IntoIterator<Item = (String, &'a str)>) -> Res
     ];
     let hub = Hub::start_with_args(&files, &[])?;
     let mut client = status_client::client(&hub.context, hub.address()?)?;
-    poll_until("every deployment is assigned", async || {
+    poll_until("every deployment is listed", async || {
         let total = summary(&mut client, None).await?.total.unwrap_or_default();
-        Ok(total.clusters > 0 && total.up_to_date == 2 * total.clusters)
+        Ok(total.clusters > 0 && total.deployments == 2 * total.clusters)
     })
     .await?;
     Ok((hub, client))
@@ -190,6 +190,7 @@ async fn lists_are_filtered_and_sorted_worst_first() -> Result<()> {
         (selector("region in (us,asia)"), &["us-1"]),
         (selector("!region"), &["lab"]),
         (selector("region=asia"), &[]),
+        (Filter { holds: vec![proto_wire::status::HoldKind::ProofLapsed.into()], ..all() }, &[]),
         (Filter { unhealthy: true, ..all() }, &["us-1", "lab"]),
         (Filter { unhealthy: true, ..selector("region") }, &["us-1"]),
         (Filter { health: vec![Health::Degraded.into()], ..all() }, &["us-1"]),
@@ -225,7 +226,7 @@ async fn pages_neither_lose_nor_repeat_items() -> Result<()> {
     assert_eq!((first.clusters.len(), first.total_size), (100, 550));
     hub.commit("more.drover.yaml", &declarations([("added".to_owned(), "")], &[]))?;
     poll_until("the cluster is added", async || {
-        Ok(summary(&mut client, None).await?.total.is_some_and(|total| total.up_to_date == 1_102))
+        Ok(summary(&mut client, None).await?.total.is_some_and(|total| total.deployments == 1_102))
     })
     .await?;
     let request =
@@ -364,16 +365,17 @@ async fn stalled_watcher_delays_nobody_and_skips_to_the_latest_state() -> Result
     // One commit's changes exceed this channel's flow-control window.
     let mut small_window = Client::new(hub.channel(Some(&hub.admin()))?);
     let mut stalled = Watch::synced(&mut small_window, WatchRequest::default()).await?;
-    let runs = |resources: &Resources, commit: &str| {
-        resources.deployments.values().filter(|item| item.commit == commit).count() == 1_000
+    let has_round = |resources: &Resources, round: usize| {
+        resources.clusters.values().filter(|item| item.labels.get("round") == Some(&format!("r{round}"))).count()
+            == 1_000
     };
-    let mut head = String::new();
-    for round in 0..COMMITS {
-        head = hub.commit("web/web.yaml", &config_map("web", &format!("round {round}")))?;
-        reader.read_until(|now| runs(now, &head)).await?;
+    for round in 1..=COMMITS {
+        let labels = format!("round: r{round}");
+        hub.commit("drover.yaml", &declarations(sites(1_000).map(|(name, _)| (name, &*labels)), &["web", "db"]))?;
+        reader.read_until(|now| has_round(now, round)).await?;
     }
-    stalled.read_until(|now| runs(now, &head)).await?;
-    assert_eq!(stalled.resources.deployments, reader.resources.deployments);
+    stalled.read_until(|now| has_round(now, COMMITS)).await?;
+    assert_eq!(stalled.resources.clusters, reader.resources.clusters);
     let (stalled, reader) = (stalled.received_bytes, reader.received_bytes);
     assert!(stalled < reader * 3 / 4, "the stalled watcher got {stalled} bytes, the other {reader}");
     Ok(())

@@ -26,11 +26,11 @@ macro_rules! convert_enum {
             match value { $($own::$variant => wire::$wire::$variant),+ }
         }
     };
-    ($to:ident, $from:ident, $own:ident, $wire:ident: $($variant:ident)+) => {
+    ($to:ident, $from:ident, $own:ident, $wire:ident: $($variant:ident)+ $(; $($retired:ident)+)?) => {
         convert_enum!($to, $own, $wire: $($variant)+);
 
         fn $from(value: wire::$wire) -> Option<$own> {
-            match value { $(wire::$wire::$variant => Some($own::$variant),)+ wire::$wire::Unspecified => None }
+            match value { $(wire::$wire::$variant => Some($own::$variant),)+ wire::$wire::Unspecified $($(| wire::$wire::$retired)+)? => None }
         }
     };
 }
@@ -42,9 +42,9 @@ convert_enum!(connection, connection_from, ConnectionState, Connection: Connecte
 convert_enum!(severity, Severity, Severity: Degraded Unknown Progressing Behind Settled);
 convert_enum!(hold_kind, hold_kind_from, HoldKind, HoldKind:
     Guard Dependency Offline DeclarationRemoved DuplicateIdentity SpokeTooOld Refused Revoked Owner Suspended Leaving
-    Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned WrongBackend ClusterValue
-    Promotion Images Rendering NoEvidence ForbiddenPolicy Neighbour ProofLapsed
-    Frozen Observing);
+    Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Pinned WrongBackend ClusterValue
+    Promotion Images Rendering NoEvidence ForbiddenPolicy Neighbour
+    Frozen Observing; Impaired ProofLapsed);
 
 pub(super) fn kind(kind: Kind) -> wire::ResourceKind {
     match kind {
@@ -91,13 +91,16 @@ pub(super) fn filter(
     let bundles = bundles.into_iter().map(|name| {
         scoped.as_ref().map_or_else(|| index.resolve_bundle(name), |one| one.resolve_bundle(name)).map(str::to_owned)
     });
+    let retired = [wire::HoldKind::Impaired, wire::HoldKind::ProofLapsed].map(i32::from);
+    let holds = Vec::from_iter(filter.holds.iter().copied().filter(|kind| !retired.contains(kind)));
     let checked = Filter {
         selector,
         bundles: bundles.collect::<Result<_, _>>().map_err(names::to_status)?,
         health: enum_values("filter.health", &filter.health, health_from)?,
         sync: enum_values("filter.sync", &filter.sync, sync_from)?,
         connection: enum_values("filter.connection", &filter.connection, connection_from)?,
-        holds: enum_values("filter.holds", &filter.holds, hold_kind_from)?,
+        holds: enum_values("filter.holds", &holds, hold_kind_from)?,
+        has_only_retired_holds: holds.is_empty() && !filter.holds.is_empty(),
         unhealthy: filter.unhealthy,
         behind: filter.behind,
         suspended: filter.suspended,

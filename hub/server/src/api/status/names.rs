@@ -27,7 +27,7 @@ pub(in crate::api) fn lenient_bundles(caller: &Caller, names: &[String]) -> Vec<
 
 /// The bundles in the scope; none if there is no name to resolve.
 fn known_bundles<'a>(fleet: &'a Fleet, visible: Option<&Visible>, names: &[String]) -> Vec<&'a str> {
-    let known = fleet.bundles().keys().map(String::as_str).filter(|_| !names.is_empty());
+    let known = fleet.bundles().map(|(name, _)| name).filter(|_| !names.is_empty());
     known.filter(|name| visible.is_none_or(|one| one.has_bundle(fleet, name))).collect()
 }
 

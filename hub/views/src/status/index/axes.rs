@@ -29,7 +29,7 @@ impl Selection<'_> {
         }
         groups.extend("", rest);
         Axes {
-            fleet: self.index.fleet.clone(),
+            fleet: self.index.fleet().clone(),
             bundles: self.bundles.iter().map(|bundle| (Arc::clone(bundle.name), bundle.clusters.clone())).collect(),
             groups: groups.0.into_iter().map(|(name, clusters)| (name.to_owned(), clusters)).collect(),
             offline: table.by_connection.get(&ConnectionState::Offline).clone(),

@@ -61,7 +61,7 @@ impl Selection<'_> {
         let Some(number) = worst else {
             return Some(BundleAssessment { severity, headline: None, cluster: String::new() });
         };
-        let (cluster, row) = (&self.index.clusters.rows.get(&number)?.name, bundle.table.rows.get(&number)?);
+        let (cluster, row) = (&self.index.clusters.rows.get(number)?.name, bundle.table.rows.get(number)?);
         let masked = scoped.map(|scoped| scoped.deployment(bundle.name, row));
         let headline = masked.as_ref().unwrap_or(row).headline_or_state().labelled(cluster);
         Some(BundleAssessment { severity, headline: Some(headline), cluster: cluster.to_string() })

@@ -75,7 +75,7 @@ impl<'a> Selection<'a> {
     pub fn label_keys(&self) -> Vec<LabelKey<'a>> {
         let mut keys: BTreeMap<&str, (BTreeSet<&str>, u64)> = BTreeMap::new();
         let index = self.index;
-        let rows = self.clusters.iter().filter_map(|number| index.clusters.rows.get(&number));
+        let rows = self.clusters.iter().filter_map(|number| index.clusters.rows.get(number));
         for (key, value) in rows.flat_map(|row| &row.labels) {
             let (values, clusters) = keys.entry(key).or_default();
             values.insert(value);

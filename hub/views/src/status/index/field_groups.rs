@@ -24,7 +24,7 @@ impl StatusIndex {
     /// cluster is affected".
     pub fn check_field(&self, filter: &Filter, field: &str) -> Result<(), String> {
         let scoped = filter.scope.as_ref().map(|scope| self.within(scope));
-        let declared = self.fleet.live_fields().iter().filter(|(bundle, _)| {
+        let declared = self.fleet().live_fields().iter().filter(|(bundle, _)| {
             (filter.bundles.is_empty() || filter.bundles.contains(*bundle))
                 && scoped.as_ref().is_none_or(|scoped| scoped.clusters_of(bundle).is_some())
         });

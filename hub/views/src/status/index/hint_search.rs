@@ -9,11 +9,13 @@
 use std::collections::BTreeMap;
 
 use hub_core::access::{Scope, Visible};
+use hub_releases::facts::{Verdict, places};
 use roaring::RoaringBitmap;
 
 use super::hint_evidence::{FAILURES_MIN, covers_enough, ln_chance};
 use super::tables::{BundleTable, Facet};
 use super::{Attribute, ClusterRow, ConnectionState, ErrorCount, Filter, Hint, StatusIndex, Tally};
+use crate::status::bundle_stage::BundleStage;
 
 /// The limit for an upper estimate of the chance of a coincidence. About 1 in 200 random cases passes it.
 const COINCIDENCE_MAX: f64 = 0.02;
@@ -105,8 +107,9 @@ impl<'a> HintSearch<'a> {
         let reporting = table.errors.get(error.folded);
         let mut failing = reporting & table.facets.get(&Facet::Failing);
         // A cluster that has missed its deadline may still be Progressing.
-        if let Some(rollout) = self.index.fleet.bundles().get(error.bundle).and_then(|bundle| bundle.rollout.as_ref()) {
-            failing |= reporting & &rollout.failed.0;
+        if let Some(stage) = BundleStage::of(self.index.fleet().delivery(), error.bundle) {
+            let own = &stage.app.deployments;
+            failing |= reporting & places::clusters_of(&(own.verdict.get(&Verdict::Failing) & stage.places()));
         }
         failing & self.index.clusters.by_connection.get(&ConnectionState::Connected)
     }
@@ -117,7 +120,7 @@ impl<'a> HintSearch<'a> {
         let sampled = failing.len().min(SAMPLED_CLUSTERS_MAX);
         let numbers = (0..sampled).filter_map(|step| failing.select((step * failing.len() / sampled) as u32));
         let mut counts = BTreeMap::<(&str, &str), u64>::new();
-        for label in numbers.filter_map(|number| index.clusters.rows.get(&number)).flat_map(labels_and_facts) {
+        for label in numbers.filter_map(|number| index.clusters.rows.get(number)).flat_map(labels_and_facts) {
             *counts.entry(label).or_default() += 1;
         }
         let frequent = counts.into_iter().filter(|(_, count)| *count >= FAILURES_MIN);
@@ -159,7 +162,7 @@ impl<'a> HintSearch<'a> {
         let Some(number) = comparison.failing.iter().find(|number| best.candidate.members.contains(*number)) else {
             return false;
         };
-        let labels = || index.clusters.rows.get(&number).into_iter().flat_map(labels_and_facts);
+        let labels = || index.clusters.rows.get(number).into_iter().flat_map(labels_and_facts);
         // Clear evidence needs no exact count.
         if holds_among(labels().count() + releases.len()) {
             return true;

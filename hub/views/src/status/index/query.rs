@@ -30,6 +30,8 @@ pub struct Filter {
     pub sync: BTreeSet<Sync>,
     pub connection: BTreeSet<ConnectionState>,
     pub holds: BTreeSet<HoldKind>,
+    /// It names only holds that no longer exist, so it selects nothing.
+    pub has_only_retired_holds: bool,
     pub unhealthy: bool,
     /// Not assigned what Git asks for.
     pub behind: bool,
@@ -53,6 +55,7 @@ impl Filter {
             || !self.health.is_empty()
             || !self.sync.is_empty()
             || !self.holds.is_empty()
+            || self.has_only_retired_holds
             || self.has_fields
             || !self.fields.is_empty()
     }
@@ -73,7 +76,7 @@ impl Filter {
     }
 
     fn deployments(&self, table: &BundleTable, clusters: &RoaringBitmap) -> RoaringBitmap {
-        if self.has_fields && table.fields.is_empty() {
+        if self.has_only_retired_holds || self.has_fields && table.fields.is_empty() {
             return RoaringBitmap::new();
         }
         let conditions: [Vec<Facet>; 6] = [
@@ -210,7 +213,7 @@ impl StatusIndex {
         if filter.narrows_clusters() {
             let mut own = RoaringBitmap::new();
             if filter.suspended && !filter.needs_deployment() && filter.bundles.is_empty() {
-                let is_suspended = |number: &u32| self.clusters.rows.get(number).is_some_and(|row| row.suspended);
+                let is_suspended = |number: &u32| self.clusters.rows.get(*number).is_some_and(|row| row.suspended);
                 own.extend(clusters.iter().filter(is_suspended));
             }
             clusters = bundles.iter().fold(own, |all, bundle| all | &bundle.clusters);
@@ -357,15 +360,15 @@ impl<'a> Selection<'a> {
             let (index, table, name): (&'a StatusIndex, &'a BundleTable, &'a Arc<str>) =
                 (self.index, bundle.table, bundle.name);
             let members = members & &bundle.clusters;
-            let first = members.min().and_then(|number| table.rows.get(&number)?.problem.as_ref());
-            let cluster = members.min().and_then(|number| index.clusters.rows.get(&number));
+            let first = members.min().and_then(|number| table.rows.get(number)?.problem.as_ref());
+            let cluster = members.min().and_then(|number| index.clusters.rows.get(number));
             let message = match first.zip(cluster) {
                 // Placeholders would only hide the details of an error that one cluster has.
                 Some((problem, _)) if clusters == 1 => problem.cause(),
                 Some((problem, cluster)) => super::errors::fold(problem, &cluster.name),
                 None => (&**folded).into(),
             };
-            let examples = members.iter().filter_map(|number| Some(&*index.clusters.rows.get(&number)?.name));
+            let examples = members.iter().filter_map(|number| Some(&*index.clusters.rows.get(number)?.name));
             ErrorCount {
                 bundle: name,
                 message,
@@ -427,7 +430,7 @@ impl<'a> Selection<'a> {
         self.in_name_order(clusters, start).flat_map(move |(number, cluster)| {
             let bundles = self.bundles.iter().filter(move |bundle| bundle.clusters.contains(number));
             bundles.filter_map(move |&SelectedBundle { name, table, .. }| {
-                Some((&*cluster.name, &**name, table.rows.get(&number)?))
+                Some((&*cluster.name, &**name, table.rows.get(number)?))
             })
         })
     }
@@ -440,7 +443,7 @@ impl<'a> Selection<'a> {
         let (table, count) = (&self.index.clusters, members.len() as usize);
         let numbers = table.numbers.range::<str, _>((start, Bound::Unbounded)).map(|(_, number)| *number);
         let found = numbers.filter(move |number| members.contains(*number)).take(count);
-        found.filter_map(move |number| Some((number, table.rows.get(&number)?)))
+        found.filter_map(move |number| Some((number, table.rows.get(number)?)))
     }
 }
 

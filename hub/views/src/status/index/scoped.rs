@@ -35,7 +35,7 @@ impl StatusIndex {
         let visible = scope.evaluate_with(|selector| self.clusters.trusted_labels.select(selector));
         let bundles = self.bundles.iter().filter_map(|(name, bundle)| {
             let (table, coverage) =
-                (&bundle.table, visible.coverage_of(&self.fleet, name, |_| bundle.table.all.clone()));
+                (&bundle.table, visible.coverage_of(self.fleet(), name, |_| bundle.table.all.clone()));
             let is_covered = coverage != Coverage::None;
             is_covered.then(|| (&**name, ScopedBundle { table, coverage, clusters: visible.clusters_of(name) }))
         });
@@ -65,7 +65,7 @@ impl<'a> ScopedIndex<'a> {
 
     #[must_use]
     pub fn mask(&self, text: &str) -> String {
-        self.visible.mask(&self.index.fleet, text)
+        self.visible.mask(self.index.fleet(), text)
     }
 
     #[must_use]
@@ -88,7 +88,7 @@ impl<'a> ScopedIndex<'a> {
     #[must_use]
     pub fn deployment(&self, bundle: &str, row: &Deployment) -> Deployment {
         let mut row = row.clone();
-        scoped::restrict(&self.index.fleet, &self.visible, &mut row, self.is_partial(bundle));
+        scoped::restrict(self.index.fleet(), &self.visible, &mut row, self.is_partial(bundle));
         row
     }
 
@@ -97,7 +97,7 @@ impl<'a> ScopedIndex<'a> {
     pub fn cluster(&self, row: &ClusterRow) -> ClusterRow {
         let number = self.index.clusters.numbers.get(&row.name).copied();
         let own = self.bundles.iter().filter_map(|(name, bundle)| {
-            Some((*name, bundle.table.rows.get(&number.filter(|number| bundle.clusters.contains(*number))?)?))
+            Some((*name, bundle.table.rows.get(number.filter(|number| bundle.clusters.contains(*number))?)?))
         });
         let mut totals = RollUp::default();
         own.for_each(|(name, deployment)| totals.add(name, deployment));
@@ -123,7 +123,7 @@ impl<'a> ScopedIndex<'a> {
     #[must_use]
     pub fn rollout(&self, summary: &RolloutSummary) -> Option<RolloutSummary> {
         let scope = (&self.visible, &self.bundles.get(summary.bundle.as_str())?.coverage);
-        scoped::rollout_summary(&self.index.fleet, scope, summary.clone())
+        scoped::rollout_summary(self.index.fleet(), scope, summary.clone())
     }
 }
 

@@ -1,67 +1,87 @@
 //! Finds the rows that may have changed between two states.
 //!
-//! This module mirrors what the views in `status::hold` and `status::rollout_holds` read. A view that starts to read
-//! something else needs a comparison here; the index's property test finds omissions.
+//! A row depends on its cluster's own facts, which are compared as bitmaps, and on the engine's answers for whole sets of
+//! clusters, which each bundle's tracker remembers. So a report on one cluster derives one row, and a wave that passes
+//! derives the rows whose hold has other words now.
+//!
+//! A view that starts to read something else needs a comparison here; the index's property test finds omissions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
-use std::sync::Arc;
 
-use hub_core::planner::dependencies::{self, DependencyWait, SiteWaits};
-use hub_core::planner::{FleetWaves, PlannerInputs, TakeChoice, rollout};
-use hub_core::state::rollout::{Rollout, State};
-use hub_core::state::{Bundle, Cluster, Fleet, Release, Source};
-use hub_desired::waves::{GroupMembers, WaveGroup};
+use hub_core::inputs::PlannerInputs;
+use hub_core::state::{Cluster, Fleet};
+use hub_delivery::facts::{Bundle, Entries};
+use hub_delivery::{Circumstances, Delivery, HeldDeletion};
+use hub_releases::facts::{Clusters, Union, places};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use roaring::RoaringBitmap;
 
 use super::ReplicaChanges;
 use super::tables::{Bitmaps, BundleTable, Facet};
-use crate::status::hold_kind::HoldKind;
+use crate::status::bundle_stage::{BundleStage, members};
+use crate::status::context::{Context, Suspects};
+use crate::status::hold_kind::{Hold, HoldKind};
 use crate::status::replica::Defect;
-use crate::status::review::is_held_by_revert;
-use crate::status::rollback_extent::Extent;
-use crate::status::rollout_holds::RolloutHolds;
-use crate::status::rollout_stop::waits_for_fix;
+use crate::status::{guard_hold, hold_words};
 
-/// The changes that can affect every bundle. "Outdated" rows are those that lack their goal or what Git asks for.
+/// The kinds of holds that can name another bundle.
+const ABOUT_OTHERS: [HoldKind; 4] = [HoldKind::Dependency, HoldKind::Neighbour, HoldKind::Owner, HoldKind::Guard];
+
+/// All that the rows were derived from, apart from the replica's own data.
+#[derive(Debug)]
+pub(super) struct Inputs {
+    pub(super) fleet: Fleet,
+    sample: PlannerInputs,
+    /// Without what changes all the time, and holds nothing.
+    circumstances: Circumstances,
+}
+
+impl Default for Inputs {
+    fn default() -> Self {
+        Self { fleet: Fleet::new(""), sample: PlannerInputs::default(), circumstances: Circumstances::default() }
+    }
+}
+
+impl Inputs {
+    pub(super) fn of(context: &Context<'_>) -> Self {
+        let circumstances = Circumstances { now_secs: 0, generations: OrdMap::new(), ..context.now.clone() };
+        Self { fleet: context.fleet.clone(), sample: context.inputs.clone(), circumstances }
+    }
+}
+
+/// The changes that can affect every bundle.
 #[derive(Default)]
 pub(super) struct FleetChanges<'a> {
     /// Clusters in which every row is stale.
     pub(super) clusters: RoaringBitmap,
-    /// Clusters in which outdated rows are stale, because connectivity or another bundle's content changed.
-    outdated_in: RoaringBitmap,
-    are_outdated_stale: bool,
+    /// Clusters in which some bundle has changed, so that another can have a new reason to wait.
+    touched: RoaringBitmap,
     /// The kinds of holds whose message may have changed.
     holds: BTreeSet<HoldKind>,
+    /// By the bundle's current name.
     reports: Bitmaps<&'a str>,
     /// Bundles whose defect appeared, changed or was fixed.
     defects: BTreeSet<String>,
-    has_new_labels: bool,
-    has_new_calendar: bool,
-    has_new_connectivity: bool,
+    has_new_delivery: bool,
+    has_new_circumstances: bool,
     recheck: bool,
 }
 
 impl<'a> FleetChanges<'a> {
-    pub(super) fn between(
-        (before, inputs_before): (&Fleet, &PlannerInputs),
-        (fleet, inputs): (&Fleet, &PlannerInputs),
-        replica: &'a ReplicaChanges,
-    ) -> Self {
-        let (was, is) = (&inputs_before.connectivity, &inputs.connectivity);
+    pub(super) fn between(earlier: &Inputs, later: &'a Inputs, replica: &'a ReplicaChanges) -> Self {
+        let (before, fleet) = (&earlier.fleet, &later.fleet);
         let mut found = Self {
-            outdated_in: (&was.offline ^ &is.offline) | (&was.disconnected ^ &is.disconnected),
-            are_outdated_stale: was.is_impaired != is.is_impaired
-                || changed_keys(before.lost(), fleet.lost()).next().is_some(),
-            has_new_calendar: !inputs.has_same_calendar(inputs_before),
-            has_new_connectivity: was != is,
+            touched: &earlier.circumstances.connected ^ &later.circumstances.connected,
+            has_new_delivery: before.delivery() != fleet.delivery(),
+            has_new_circumstances: earlier.circumstances != later.circumstances
+                || earlier.sample.connectivity != later.sample.connectivity,
             recheck: replica.recheck,
             ..Self::default()
         };
         found.compare_clusters(before, fleet);
-        if inputs_before.is_hub_outdated != inputs.is_hub_outdated {
+        if earlier.sample.is_hub_outdated != later.sample.is_hub_outdated {
             found.clusters.extend(fleet.names().keys().copied());
         }
         found.compare_freezes(before, fleet);
@@ -69,27 +89,17 @@ impl<'a> FleetChanges<'a> {
         let names = replica.clusters.iter().chain(changed_keys(before.suspensions(), fleet.suspensions()));
         found.clusters.extend(names.filter_map(number));
         for (cluster, bundle) in &replica.reports {
-            if let Some(number) = number(cluster) {
-                found.reports.insert(bundle, number);
+            if let Some((number, bundle)) = number(cluster).zip(fleet.bundle(bundle)) {
+                found.reports.insert(&bundle.spec.name, number);
             }
         }
-        let has_new_gap = |name: &String| {
-            let gap = |source: &Source| source.head.as_ref()?.gap.clone();
-            before.sources().get(name).and_then(gap) != fleet.sources().get(name).and_then(gap)
-        };
-        if changed_keys(before.sources(), fleet.sources()).any(has_new_gap) {
-            found.holds.extend([HoldKind::Guard, HoldKind::Rendering]);
-        }
-        // The guard's limits count the deletions of all bundles, which also expire.
-        let has_new_deletions = |(name, bundle): (&String, &Arc<Bundle>)| {
-            before.bundles().get(name).is_some_and(|old| !Arc::ptr_eq(old, bundle) && old.deletions != bundle.deletions)
-        };
-        if replica.recheck || fleet.bundles().iter().any(has_new_deletions) {
+        // The guard's doubt names the bundle that is not rendered.
+        if before.delivery().sources != fleet.delivery().sources {
             found.holds.insert(HoldKind::Guard);
         }
-        found.holds.extend(found.has_new_calendar.then_some(HoldKind::Window));
-        // The next step of a transfer depends on the progress of other rollouts in any cluster.
-        found.holds.extend(replica.recheck.then_some(HoldKind::Owner));
+        if !later.sample.has_same_calendar(&earlier.sample) {
+            found.holds.extend([HoldKind::Window, HoldKind::Images]);
+        }
         found
     }
 
@@ -108,7 +118,6 @@ impl<'a> FleetChanges<'a> {
                 }
                 DiffItem::Update { old: (_, old), new: (_, new) } if shown(old) != shown(new) => {
                     self.clusters.extend([old.number, new.number]);
-                    self.has_new_labels |= old.labels() != new.labels();
                 }
                 DiffItem::Update { .. } => {}
             }
@@ -138,22 +147,13 @@ impl<'a> FleetChanges<'a> {
 pub(super) struct BundleTracker {
     stale: RoaringBitmap,
     pub(super) is_rollout_stale: bool,
-    /// Clusters with a goal or an assignment.
-    members: RoaringBitmap,
-    off_goal: RoaringBitmap,
-    targeted: RoaringBitmap,
-    take_choice: TakeChoice,
     /// Clusters whose row was derived without a body that it needs.
     pub(super) incomplete: RoaringBitmap,
-    /// The groups of the bundle's rollout; empty without one.
-    groups: Arc<GroupMembers>,
-    window_closed: Arc<RoaringBitmap>,
-    /// The groups with more clusters to update than slots, by their number of slots. Unlike "no slot is free", this does
-    /// not alternate with each report.
-    crowded: Bitmaps<u64>,
-    site_waits: SiteWaits,
-    /// By the dependency and the commit.
-    shared_commit_waits: BTreeMap<(String, Option<String>), RoaringBitmap>,
+    /// The engine's last answers.
+    holds: BTreeMap<Hold, Clusters>,
+    deletions: Vec<HeldDeletion>,
+    guarded_since: Option<u64>,
+    suspects: Suspects,
 }
 
 impl BundleTracker {
@@ -162,256 +162,145 @@ impl BundleTracker {
         &mut self,
         name: &str,
         table: &BundleTable,
-        (before, fleet): (&Fleet, &Fleet),
-        (inputs, waves): (&PlannerInputs, &FleetWaves),
+        before: &Fleet,
+        context: &Context<'_>,
         found: &mut FleetChanges<'_>,
     ) {
         self.stale = found.reports.get(&name).clone();
-        if found.defects.contains(name) {
+        if found.defects.contains(name) || before.live_fields().get(name) != context.fleet.live_fields().get(name) {
             self.stale |= &table.all;
             self.is_rollout_stale = true;
         }
-        if before.live_fields().get(name) != fleet.live_fields().get(name) {
-            self.stale |= &table.all;
+        if found.has_new_delivery {
+            self.compare_facts(name, table, [before.delivery(), context.delivery()], found);
         }
-        let (old, new) = (before.bundles().get(name), fleet.bundles().get(name));
-        let site_waits = new.map(|new| dependencies::site_waits(fleet, name, new)).unwrap_or_default();
-        self.stale |= changed_members(&mem::replace(&mut self.site_waits, site_waits), &self.site_waits);
-        if old.and_then(|old| lapse(before, old)) != new.and_then(|new| lapse(fleet, new)) {
-            self.stale |= &table.all;
+        if found.has_new_delivery || found.has_new_circumstances || found.recheck {
+            self.compare_answers(name, table, context, found);
+            // A soak ends with the mere passing of time, and a rollout can wait for other applications.
+            let is_open = |stage: BundleStage<'_>| stage.record.rollouts_of(stage.stage).any(|one| one.is_under_way());
+            self.is_rollout_stale |=
+                found.has_new_circumstances || !self.holds.is_empty() || context.stage(name).is_some_and(is_open);
+        }
+    }
+
+    fn compare_facts(&mut self, name: &str, table: &BundleTable, states: [&Delivery; 2], found: &mut FleetChanges<'_>) {
+        let absent = Bundle::default();
+        let [old, new] =
+            states.map(|state| state.named(name).filter(|bundle| bundle.spec.name == name).unwrap_or(&absent));
+        if !std::ptr::eq(old, new) {
+            let changed = changed_clusters(old, new);
+            found.touched |= &changed;
+            self.stale |= changed;
             self.is_rollout_stale = true;
         }
-        // Such a row quotes the dependent's report.
-        for finding in new.iter().flat_map(|new| new.findings()) {
-            self.stale |= found.reports.get(&finding.bundle.as_str()) & &finding.clusters.0;
-        }
-        old.into_iter().chain(new).for_each(|bundle| self.stale |= behind_failed_catch_up(bundle) & &table.all);
-        // A soak ends with the mere passing of time, and the warnings of a rollback depend on other bundles.
-        let is_open =
-            |new: &Arc<Bundle>| new.has_stopped() || new.rollout.as_ref().is_some_and(|one| one.is_in_progress());
-        self.is_rollout_stale |= found.recheck && new.is_some_and(is_open);
-        if old.map(Arc::as_ptr) == new.map(Arc::as_ptr) && !found.has_new_labels && !found.has_new_calendar {
-            return self.compare_shared_commits(fleet, name);
-        }
-        self.is_rollout_stale = true;
-        let absent = Bundle::new();
-        let (old, new) = (old.map_or(&absent, |old| &**old), new.map_or(&absent, |new| &**new));
-        let mut moved: RoaringBitmap =
-            old.goal().changed_keys(new.goal()).chain(old.assigned().changed_keys(new.assigned())).collect();
-        let mut has_new_members = false;
-        for number in &moved {
-            let is_member = new.goal().contains_key(&number) || new.assigned().contains_key(&number);
-            has_new_members |= set_membership(&mut self.members, number, is_member);
-            set_membership(&mut self.off_goal, number, !new.has_goal(number));
-            set_membership(&mut self.targeted, number, new.goal().contains_key(&number));
-        }
-        self.compare_shared_commits(fleet, name);
-        moved.extend(old.goals.wanted().0.changed_keys(new.goals.wanted().0));
-        moved.extend(old.goals.latest_goal().changed_keys(new.goals.latest_goal()));
-        // The removal of a dependency waits until this one has finished.
-        found.outdated_in |= &moved | (&old.assignments.removing().0 ^ &new.assignments.removing().0);
-        self.stale |= moved | changed_status(old, new);
-        if old.goals.stale() != new.goals.stale()
-            || !old.past.releases().iter().map(release_key).eq(new.past.releases().iter().map(release_key))
+        if (old.spec.home, &old.spec.name, &old.spec.depends_on)
+            != (new.spec.home, &new.spec.name, &new.spec.depends_on)
         {
-            self.stale |= &table.all;
+            self.stale |= members(new) | &table.all;
+            found.holds.extend(ABOUT_OTHERS);
         }
-        let mut waiting = self.compare_waves(waves, (old, new), inputs, has_new_members || found.has_new_labels, found);
-        if !has_same_controls(old, new) {
-            waiting |= &table.all;
-            self.stale |= &new.assignments.frozen().clusters.0 & &table.all;
-            found.holds.extend([HoldKind::Owner, HoldKind::Dependency]);
+        if let [Some(old), Some(new)] = states.map(|state| BundleStage::of(state, name))
+            && (old.app != new.app || old.record != new.record)
+        {
+            self.stale |= changed_in_application(old, new, table);
+            self.is_rollout_stale = true;
+            if old.app.header != new.app.header {
+                found.holds.extend(ABOUT_OTHERS);
+            }
         }
-        // A dependent bundle's hold says whether a freeze holds this one.
-        if old.assignments.frozen() != new.assignments.frozen() {
-            found.holds.insert(HoldKind::Dependency);
-        }
-        self.stale |= (&waiting & &self.off_goal) | (waiting & table.facets.get(&Facet::Outdated));
     }
 
-    fn compare_shared_commits(&mut self, fleet: &Fleet, name: &str) {
-        let bundle = fleet.bundles().get(name).filter(|_| !self.off_goal.is_empty());
-        let waits = bundle
-            .map(|bundle| dependencies::shared_commit_waits(fleet, name, bundle, || &self.off_goal & &self.targeted));
-        let by_cause = |wait: DependencyWait| ((wait.bundle, wait.shared_commit), wait.clusters);
-        let waits = waits.into_iter().flatten().map(by_cause).collect();
-        self.stale |= changed_members(&mem::replace(&mut self.shared_commit_waits, waits), &self.shared_commit_waits);
-    }
-
-    /// Updates the wave groups, and returns the clusters whose reason to wait may have changed.
-    fn compare_waves(
+    fn compare_answers(
         &mut self,
-        waves: &FleetWaves,
-        (old, new): (&Bundle, &Bundle),
-        inputs: &PlannerInputs,
-        must_regroup: bool,
+        name: &str,
+        table: &BundleTable,
+        context: &Context<'_>,
         found: &mut FleetChanges<'_>,
-    ) -> RoaringBitmap {
-        let Some(rollout) = new.rollout.as_deref() else {
-            (self.groups, self.window_closed, self.crowded) = Default::default();
-            return RoaringBitmap::new();
-        };
-        let (mut changed, previous) = (RoaringBitmap::new(), old.rollout.as_deref());
-        let choice = mem::replace(&mut self.take_choice, TakeChoice::new(new, &self.off_goal, &self.targeted));
-        let is_regrouped =
-            must_regroup || choice != self.take_choice || previous.is_none_or(|old| old.policy != rollout.policy);
-        if is_regrouped {
-            let groups = Arc::new(waves.groups(&self.members, &rollout.policy, &self.take_choice));
-            changed |= changed_members(&*self.groups, &*groups);
-            self.groups = groups;
-            found.holds.extend((!changed.is_empty()).then_some(HoldKind::Owner));
+    ) {
+        let stage = context.stage(name);
+        let mut holds = BTreeMap::<Hold, Clusters>::new();
+        for group in stage.map(|stage| hold_words::groups(context, stage)).unwrap_or_default().iter() {
+            *holds.entry(group.hold.clone()).or_default() |= &group.clusters;
         }
-        if is_regrouped || found.has_new_calendar {
-            let closed = inputs.window_closed(&rollout.policy, &self.groups);
-            changed |= &closed ^ &*self.window_closed;
-            self.window_closed = Arc::new(closed);
-        }
-        if let Some(previous) = previous {
-            changed |= &previous.skipped.0 ^ &rollout.skipped.0;
-            let (before, now) = (&previous.turns, &rollout.turns);
-            changed |= (&before.reverted.0 ^ &now.reverted.0) | (&before.ahead.0 ^ &now.ahead.0);
+        let waiting = changed_members(&mem::replace(&mut self.holds, holds), &self.holds);
+        self.stale |= waiting & table.facets.get(&Facet::Outdated);
 
-            changed |= &previous.prepulls.ready.0 ^ &rollout.prepulls.ready.0;
-            changed.extend(changed_keys(&previous.prepulls.progress, &rollout.prepulls.progress));
-            if previous.current != rollout.current {
-                found.holds.insert(HoldKind::Owner);
-                let moved_on =
-                    self.groups.iter().filter(|(group, _)| position(previous, group) != position(rollout, group));
-                moved_on.for_each(|(_, members)| changed |= members);
-            }
+        let deletions = context.held_deletions(name);
+        if *deletions != *self.deletions {
+            let earlier = mem::replace(&mut self.deletions, deletions.to_vec());
+            let differs = |held: &&HeldDeletion| {
+                guard_hold::in_cluster(&earlier, held.cluster) != guard_hold::in_cluster(&deletions, held.cluster)
+            };
+            let changed =
+                Clusters::from_iter(earlier.iter().chain(&*deletions).filter(differs).map(|held| held.cluster));
+            found.touched |= &changed;
+            self.stale |= changed;
         }
-        let crowded = self.crowded_groups(rollout);
-        changed | changed_members(&mem::replace(&mut self.crowded, crowded).0, &self.crowded.0)
-    }
+        let since = guard_hold::since(context, name);
+        if mem::replace(&mut self.guarded_since, since) != since {
+            self.stale |= table.facets.get(&Facet::Hold(HoldKind::Guard));
+        }
 
-    fn crowded_groups(&self, rollout: &Rollout) -> Bitmaps<u64> {
-        let mut crowded = Bitmaps::default();
-        let in_flight = if self.off_goal.is_empty() { 0 } else { rollout.busy_slots() };
-        for (group, members) in self.groups.iter().filter(|(group, _)| position(rollout, group) != (false, false)) {
-            let (waiting, slots) = (members & &self.off_goal, rollout::slots(&rollout.policy, group, members.len()));
-            if in_flight + waiting.len() > slots {
-                crowded.extend(slots, waiting);
-            }
-        }
-        crowded
-    }
-
-    pub(super) fn preload(&self, name: &str, holds: &RolloutHolds<'_>) {
-        if !self.groups.is_empty() {
-            holds.preload(name, &self.groups, &self.window_closed);
-        }
+        let suspects = stage.map(|stage| context.suspects(stage.app)).unwrap_or_default();
+        let undecided = places::clusters_of(&(&suspects.undecided ^ &self.suspects.undecided));
+        found.touched |= places::clusters_of(&(&suspects.in_doubt ^ &self.suspects.in_doubt));
+        self.stale |= undecided & &table.all;
+        self.suspects = Suspects::clone(&suspects);
     }
 
     /// The stale rows. Call it after all bundles were compared.
     pub(super) fn take_stale(&mut self, table: &BundleTable, found: &FleetChanges<'_>) -> RoaringBitmap {
-        let outdated = &(table.facets.get(&Facet::Outdated) | &self.off_goal);
-        let mut stale = mem::take(&mut self.stale) | (&found.clusters & &table.all) | (&found.outdated_in & outdated);
-        for kind in &found.holds {
-            stale |= table.facets.get(&Facet::Hold(*kind)) & outdated;
-        }
-        if found.are_outdated_stale {
-            stale |= outdated;
-        }
+        let mut stale = mem::take(&mut self.stale) | (&found.clusters & &table.all);
+        stale |= &found.touched & table.facets.get(&Facet::Outdated);
+        stale |= &found.touched & places::clusters_of(&self.suspects.undecided) & &table.all;
+        stale |= table.facets.any_of(found.holds.iter().copied().map(Facet::Hold));
         if found.recheck {
             stale |= &self.incomplete;
         }
-        self.is_rollout_stale |= found.has_new_connectivity || !stale.is_empty();
+        self.is_rollout_stale |= !stale.is_empty();
         stale
     }
+}
 
-    /// The concurrency limit that delays a cluster, if any.
-    pub(super) fn slots_awaited_by(&self, number: u32) -> Option<u64> {
-        self.crowded.0.iter().find(|(_, clusters)| clusters.contains(number)).map(|(slots, _)| *slots)
+/// The clusters in which the bundle's goal, entry or reported status has changed.
+fn changed_clusters(old: &Bundle, new: &Bundle) -> Clusters {
+    let mut changed = old.wanted.differences(&new.wanted) | old.unassigned.difference(&new.unassigned).all();
+    let none = Entries::default();
+    for name in changed_keys(&old.entries, &new.entries) {
+        let [old, new] = [old, new].map(|bundle| bundle.entries.get(name).unwrap_or(&none));
+        changed |= old.status.difference(&new.status).all();
+        changed.extend(changed_keys(&old.generations, &new.generations));
+        changed |= old.released.differences(&new.released) & (old.released.clusters() | new.released.clusters());
     }
-}
-
-/// The clusters whose hold can depend on the others that have caught up.
-fn behind_failed_catch_up(bundle: &Bundle) -> RoaringBitmap {
-    let has_failure = bundle.rollout.as_ref().is_some_and(|rollout| !rollout.catch_ups.failed().is_empty());
-    if has_failure { bundle.proofs.missed().0.clone() } else { RoaringBitmap::new() }
-}
-
-/// The message for a lapsed proof, which depends on the previous stage.
-fn lapse(fleet: &Fleet, bundle: &Bundle) -> Option<crate::status::message::Message> {
-    crate::status::lapse::describe("", bundle, Some(fleet.delivery().lapsed_proof(bundle)?))
-}
-
-/// Whether a rollout has passed a group, and whether it is in it.
-fn position(rollout: &Rollout, group: &WaveGroup) -> (bool, bool) {
-    (rollout.has_passed(group), rollout.current.as_ref() == Some(group))
-}
-
-/// Variants are only ever added to a release, so their number shows a change.
-fn release_key(release: &Release) -> (&str, u64, usize) {
-    (&release.commit, release.at_unix_millis, release.variants.len())
-}
-
-/// Clusters whose reported status or guard hold changed.
-fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
-    let (before, now) = (old.assignments.frozen(), new.assignments.frozen());
-    let sets = [
-        (old.assignments.removing(), new.assignments.removing()),
-        (old.proofs.gone_back(), new.proofs.gone_back()),
-        (&before.parked, &now.parked),
-        (&before.expedited, &now.expedited),
-    ];
-    let mut changed =
-        sets.into_iter().fold(new.reports.changed_since(&old.reports), |all, (old, new)| all | (&old.0 ^ &new.0));
-    if old.findings() != new.findings() {
-        changed |= old.with_effect(|_| true) | new.with_effect(|_| true);
+    let mut own = Clusters::from_iter(changed_keys(&old.pull_progress, &new.pull_progress));
+    // Content that is filled in later can show that an earlier commit had the same.
+    for item in old.goals.diff(&new.goals) {
+        if let DiffItem::Update { old: (_, old), new: (_, new) } = item {
+            own |= old.differences(new);
+        }
     }
-    if old.is_rolling_back() || new.is_rolling_back() {
-        changed |= old.proofs.track_record().failed_on(old.goal()) ^ new.proofs.track_record().failed_on(new.goal());
-    }
-    changed |= old.proofs.track_record().reverted_on(old.goal()) ^ new.proofs.track_record().reverted_on(new.goal());
-    if old.goals.relabels() != new.goals.relabels() {
-        changed |= old.goals.relabels().outdated_in(old.goal()) | new.goals.relabels().outdated_in(new.goal());
-    }
-    changed.extend(changed_keys(old.deletions.held(), new.deletions.held()));
-    changed.extend(changed_keys(old.deletions.approved(), new.deletions.approved()));
-    changed
+    changed | places::clusters_of(&own)
 }
 
-/// Compares what applies to all of a bundle's waiting clusters alike.
-fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
-    fn controls(bundle: &Bundle) -> impl PartialEq + '_ {
-        let rollout = bundle.rollout.as_deref().map(|rollout| {
-            let Rollout { number, commit, policy, state, approved, approvers, is_rollback, current, .. } = rollout;
-            let unapproved = current.as_ref().filter(|group| rollout.needs_approval(group));
-            (
-                (number, commit),
-                policy,
-                state,
-                approved,
-                approvers,
-                is_rollback,
-                rollout.skips_gates(),
-                unapproved,
-                &rollout.approval_scope,
-                (is_held_by_revert(rollout), rollout.lapsed_gate()),
-                matches!(state, State::Failed(_)).then_some((&rollout.failed, &rollout.failure_causes)),
-                // For `Reason::Unproven`.
-                bundle
-                    .proofs
-                    .proven()
-                    .is_empty()
-                    .then(|| bundle.reports.installed().is_empty() && rollout.moved.is_empty()),
-            )
-        });
-        let history = (bundle.past.rollouts().back().map(|one| one.number), Extent::of(bundle));
-        (
-            rollout,
-            bundle.declaration.declared(),
-            bundle.goals.queued().is_some(),
-            bundle.goals.pinned(),
-            history,
-            bundle.goals.promoted_from(),
-            bundle.may_be_rolled_back(),
-            bundle.followed_rollback(),
-            waits_for_fix(bundle),
-        )
+/// The rows that read something else of the application than the engine's answers.
+fn changed_in_application(old: BundleStage<'_>, new: BundleStage<'_>, table: &BundleTable) -> Clusters {
+    if old.app.live().is_empty() != new.app.live().is_empty() {
+        return table.all.clone();
     }
-    controls(old) == controls(new)
+    let (before, now) = (&old.app.deployments, &new.app.deployments);
+    let moved = before.runs.difference(&now.runs).all() | before.stage.difference(&now.stage).all();
+    let mut changed = places::clusters_of(&moved) & &table.all;
+    let newest =
+        |stage: BundleStage<'_>| stage.newest().map(|one| (one.number, one.marks.stages.get(stage.stage).copied()));
+    if newest(old) != newest(new) {
+        // A cluster that brought its content along gets the commit of any release that has the same.
+        let released = places::clusters_of(&(now.runs.select(|version| version.release.is_some()) & new.places()));
+        changed |= table.facets.get(&Facet::Outdated) | (&table.all - released);
+    }
+    // A row names the oldest of the consecutive releases with its content.
+    let forgotten = old.app.releases.iter().filter(|release| new.app.releases.find(release.number).is_none());
+    let affected = forgotten.flat_map(|release| old.app.releases.since(release.number).iter().take(2));
+    changed | affected.map(|release| table.facets.get(&Facet::Commit(old.commit(release.number).into()))).union()
 }
 
 /// Costs only as much as the change, because the maps share their unchanged nodes.

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use hub_core::state::Column;
 use hub_desired::source::selector;
 use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
 
+use super::column::Column;
 use super::field_condition::{FieldCondition, SortedValue};
 use super::journal::{Batch, Table};
 use super::{ClusterRow, ConnectionState, Deployment, Severity};
@@ -140,7 +140,7 @@ impl BundleTable {
 
     /// Stores or removes a row, and returns whether that changed it.
     pub(super) fn set(&mut self, number: u32, row: Option<Deployment>) -> bool {
-        let old = self.rows.get(&number);
+        let old = self.rows.get(number);
         if old == row.as_ref() {
             return false;
         }
@@ -163,7 +163,7 @@ impl BundleTable {
             self.rows.insert(number, row);
         } else {
             self.all.remove(number);
-            self.rows.remove(&number);
+            self.rows.remove(number);
         }
         true
     }
@@ -184,11 +184,11 @@ pub(super) struct ClusterTable {
 impl ClusterTable {
     /// Stores or removes a row, and records a change in `batch`.
     pub(super) fn set(&mut self, number: u32, row: Option<ClusterRow>, batch: &mut Batch) {
-        if self.rows.get(&number) == row.as_ref() {
+        if self.rows.get(number) == row.as_ref() {
             return;
         }
         batch.keys.insert(Table::Clusters, number);
-        let old = self.rows.remove(&number);
+        let old = self.rows.remove(number);
         let is_same_scope = |(old, new): (&ClusterRow, &ClusterRow)| {
             old.connection == new.connection && old.labels == new.labels && old.facts() == new.facts()
         };

@@ -3,15 +3,14 @@
 
 mod hint_rates;
 mod hints;
-mod world;
 
 use std::cmp::Reverse;
 
 use proto_model::{Health, Sync};
 
 use super::*;
+use crate::status::test_world::{Random, World};
 use crate::status::{HoldKind, clusters};
-use world::{Random, World};
 
 type Row<'a> = (&'a ClusterRow, &'a str, &'a Deployment);
 /// What a client knows: rows as text, by kind, cluster and bundle.
@@ -37,13 +36,17 @@ fn filters() -> Vec<Filter> {
     ]
 }
 
+fn cluster_rows(index: &StatusIndex) -> impl Iterator<Item = (u32, &ClusterRow)> {
+    index.clusters.labels.all().iter().map(|number| (number, index.clusters.rows.get(number).unwrap()))
+}
+
 /// Applies a filter row by row.
 fn scan<'a>(index: &'a StatusIndex, filter: &Filter) -> (Vec<&'a ClusterRow>, Vec<Row<'a>>) {
     fn allows<T: Ord>(set: &BTreeSet<T>, value: T) -> bool {
         set.is_empty() || set.contains(&value)
     }
     let (mut clusters, mut rows) = (Vec::new(), Vec::new());
-    for (number, cluster) in &index.clusters.rows {
+    for (number, cluster) in cluster_rows(index) {
         let is_named = allows(&filter.clusters, cluster.name.to_string());
         if !is_named || !filter.selector.matches(&cluster.labels) || !allows(&filter.connection, cluster.connection) {
             continue;
@@ -127,7 +130,7 @@ fn check_rows(index: &StatusIndex, world: &mut World, context: &str) {
     assert!(index.bundles.keys().eq(fresh.bundles.keys()), "{context}");
     for ((name, ours), theirs) in index.bundles.iter().zip(fresh.bundles.values()) {
         for number in &ours.table.all | &theirs.table.all {
-            assert_eq!(ours.table.rows.get(&number), theirs.table.rows.get(&number), "{context}: {name} in {number}");
+            assert_eq!(ours.table.rows.get(number), theirs.table.rows.get(number), "{context}: {name} in {number}");
         }
         assert_eq!((&ours.table, &ours.rollout), (&theirs.table, &theirs.rollout), "{context}");
     }
@@ -135,23 +138,15 @@ fn check_rows(index: &StatusIndex, world: &mut World, context: &str) {
     for cluster in clusters(&world.fleet, &world.replica, &[], &[]) {
         let number = index.clusters.numbers[cluster.cluster.as_str()];
         assert_eq!(
-            index.clusters.rows.get(&number).unwrap().assessment.deployments as usize,
+            index.clusters.rows.get(number).unwrap().assessment.deployments as usize,
             cluster.bundles.len(),
             "{context}"
         );
         for view in cluster.bundles {
-            let row = index.bundles[view.bundle.as_str()].table.rows.get(&number).unwrap();
+            let row = index.bundles[view.bundle.as_str()].table.rows.get(number).unwrap();
             assert_eq!((row.sync, row.health, row.is_up_to_date), (view.sync, view.health, view.is_up_to_date));
             let kinds = [row.hold.as_ref().map(|hold| hold.kind), view.hold.as_ref().map(|hold| hold.kind)];
-            // Where clusters queue for slots, the views alternate with each report. The index shows the slot hold, or the
-            // transfer that the views show whenever a slot is free.
-            let is_slot = index.bundles[view.bundle.as_str()].tracker.slots_awaited_by(number).is_some()
-                && matches!(
-                    kinds,
-                    [Some(HoldKind::Slot), None | Some(HoldKind::Defect | HoldKind::Pinned)]
-                        | [Some(HoldKind::Owner), Some(_)]
-                );
-            assert!(kinds[0] == kinds[1] || is_slot, "{context}: {kinds:?}");
+            assert_eq!(kinds[0], kinds[1], "{context}");
         }
     }
 }
@@ -238,9 +233,10 @@ impl Client {
 fn check_random_changes(seed: u64) -> BTreeSet<HoldKind> {
     let mut holds = BTreeSet::new();
     let (mut world, mut index) = (World::new(seed, 6), StatusIndex::default());
+    world.application = if seed % 3 == 1 { &["main/db", "main/web"] } else { &[] };
     let mut clients: Vec<Client> = filters().into_iter().map(Client::new).collect();
     for step in 0..200 {
-        // Take one entry at a time, to see the states between a report and the planner's reaction.
+        // Take one entry at a time, to see the states between a report and the leader's reaction.
         if !world.apply_entry() || world.random.below(8) == 0 {
             world.change_at_random();
         }

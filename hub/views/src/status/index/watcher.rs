@@ -231,7 +231,7 @@ impl Watcher {
             Table::Deployments(bundle) => (Kind::Deployment, &**bundle),
             Table::Rollout(bundle) => (Kind::Rollout, &**bundle),
         };
-        let (cluster, current) = match index.clusters.rows.get(&number) {
+        let (cluster, current) = match index.clusters.rows.get(number) {
             _ if kind == Kind::Rollout => ("", number),
             Some(row) => (&*row.name, number),
             // Clients identify rows by name, and a removed cluster's name may belong to a new cluster by now.
@@ -252,9 +252,9 @@ impl Watcher {
         }
         self.sent.insert(table.clone(), current);
         Some(match kind {
-            Kind::Cluster => Change::Cluster(index.clusters.rows.get(&current)?),
+            Kind::Cluster => Change::Cluster(index.clusters.rows.get(current)?),
             Kind::Deployment => {
-                Change::Deployment { cluster, bundle, row: index.bundles.get(bundle)?.table.rows.get(&current)? }
+                Change::Deployment { cluster, bundle, row: index.bundles.get(bundle)?.table.rows.get(current)? }
             }
             Kind::Rollout => Change::Rollout(index.rollout(bundle)?),
             Kind::Source | Kind::Stage => return None,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use hub_core::publish;
 use hub_core::state::{Cluster, Fleet, Source};
 use hub_desired::desired::{Resolved, SharedDeclarations, layers};
-use hub_desired::goal::Pair;
 use hub_desired::source::catalog::spec::BundleSpec;
 use hub_desired::source::catalog::{Catalog, Declared};
 use hub_desired::source::selector::Index;
@@ -37,15 +36,13 @@ pub(super) fn origins(
         let Some(catalog) = one.bundle.split('/').next().and_then(|name| catalogs.get(name)) else {
             continue;
         };
-        let (Some(item), Some(bundle)) = (catalog.bundles.get(&one.bundle), fleet.bundles().get(&one.bundle)) else {
+        let (Some(item), Some(bundle)) = (catalog.bundles.get(&one.bundle), fleet.bundle(&one.bundle)) else {
             continue;
         };
-        let pair = fleet.goal(bundle, known.number).or_else(|| fleet.assigned(bundle, known.number));
+        let pair = bundle.wanted.get(known.number).or_else(|| bundle.released(known.number));
         let table = pair.and_then(|pair| bodies.variables(&pair.variables));
         let layers = layers(&common, item, &index);
-        let is_behind =
-            |_: &Pair| bundle.assigned().get(&known.number) != bundle.goals.latest_goal().get(&known.number);
-        let assigned = fleet.assigned(bundle, known.number).filter(is_behind);
+        let assigned = bundle.released(known.number).filter(|own| Some(*own) != pair);
         let assigned = assigned.and_then(|pair| bodies.variables(&pair.variables));
         for name in bound_names(item, table.as_deref()) {
             let origin = origin(&one.bundle, &name, layers.resolve_all(&name, &facts));

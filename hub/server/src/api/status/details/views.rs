@@ -211,7 +211,7 @@ impl Views {
     /// A note for each bundle in `view` whose policy relies on a maintenance window that the cluster lacks.
     fn window_notes(&self, fleet: &Fleet, known: &Cluster, view: &ClusterView) -> Vec<wire::Defect> {
         let uses_windows = |one: &&BundleView| {
-            let policy = fleet.bundles().get(&one.bundle).and_then(|bundle| bundle.goals.wanted().2);
+            let policy = fleet.bundle(&one.bundle).map(|bundle| &bundle.spec.policy);
             one.goal_variant.is_some() && policy.is_some_and(|policy| policy.has_cluster_windows())
         };
         let labels = known.labels();

@@ -112,7 +112,7 @@ fn compares_only_failing_and_healthy_clusters_of_one_revision() {
     deploy(&mut index, WEB, 12..50, &outdated(healthy("old")));
     deploy(&mut index, WEB, [49], &outdated(Deployment { commit: Some("old".into()), ..failing("crash") }));
     deploy(&mut index, WEB, 90..100, &healthy("joined later"));
-    let offline = ClusterRow { connection: ConnectionState::Offline, ..index.clusters.rows.get(&0).unwrap().clone() };
+    let offline = ClusterRow { connection: ConnectionState::Offline, ..index.clusters.rows.get(0).unwrap().clone() };
     index.clusters.set(0, Some(offline), &mut Batch::default());
     assert_eq!(text(&index, &all), "9 of 9 with arch=arm64 fail, 0 of 50 others; 8 more are waiting");
 
@@ -126,7 +126,7 @@ fn compares_only_failing_and_healthy_clusters_of_one_revision() {
 fn selectors_and_scopes_narrow_the_counts_and_states_do_not() {
     let mut index = fleet(0..12, 0..10);
     // A scope with a selector covers only bundles that the state has.
-    index.fleet = rolling_fleet(r#"{"waves": [{}]}"#).0.fleet;
+    index.inputs.fleet = rolling_fleet(r#"{"waves": [{}]}"#).0.fleet;
     deploy(&mut index, WEB, 10..12, &outdated(healthy("old")));
     let unhealthy = Filter { unhealthy: true, ..Filter::default() };
     assert_eq!(text(&index, &unhealthy), "10 of 10 with arch=arm64 fail, 0 of 88 others; 2 more are waiting");
@@ -157,7 +157,7 @@ fn names_another_bundle_only_within_the_scope() {
 #[test]
 fn updating_clusters_fail_only_after_their_deadline() {
     let (mut world, mut index, _) = rolling_fleet(r#"{"deadline": "1m", "waves": [{"maxConcurrent": 100}]}"#);
-    for (_, row) in &index.clusters.rows {
+    for (_, row) in cluster_rows(&index) {
         let is_slow = row.labels.get("region").is_some_and(|region| region == "us");
         world.report(&row.name, WEB, Sync::Applied, if is_slow { Health::Progressing } else { Health::Healthy });
     }

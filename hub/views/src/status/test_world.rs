@@ -1,22 +1,27 @@
-//! A fleet that changes at random, through the hub's own planner and state machine.
+//! A fleet that changes on request or at random, through the hub's own leader and state machine.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::leader::proposals::ProposalQueue;
-use hub_core::planner::guard::Facts;
-use hub_core::planner::{Connectivity, PlannerInputs};
-use hub_core::publish::{self, DesiredBundle};
-use hub_core::state::command::{Command, FreezeAction, OperatorAction, OperatorRequest, RolloutAction, Token};
-use hub_core::state::{Fleet, held, held_digest};
+use hub_core::inputs::{Connectivity, PlannerInputs};
+use hub_core::leader::proposals::{Facts, ProposalQueue};
+use hub_core::publish;
+use hub_core::state::Fleet;
+use hub_core::state::command::{Command, FreezeAction, OperatorAction, OperatorRequest, Publish, RolloutAction, Token};
+use hub_delivery::{Bodies, Desired, Inputs, SourceGoals, held_digest};
 use hub_desired::goal::Pair;
-use hub_desired::removals::Identities;
-use hub_desired::source::catalog::Guard;
-use proto_model::{Digest, GroupKind, Health, Identity, ObjectProblem, Report, Sync};
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
+use proto_model::variant::Settings;
+use proto_model::{Digest, Health, Object, ObjectProblem, ProblemReason, Report, Sync, Variables, Variant};
+use serde_json::json;
 
-use crate::status::index::ReplicaChanges;
-use crate::status::{Connection, Defect, StatusSource};
+use super::context::Context;
+use super::index::ReplicaChanges;
+use super::replica::{Connection, Defect, StatusSource};
 
+/// 2023-11-14T22:13:20Z.
+pub(super) const START_UNIX_MILLIS: u64 = 1_700_000_000_000;
 const BUNDLES: [&str; 3] = ["main/api", "main/db", "main/web"];
 const POLICIES: [&str; 4] = [
     r#"{"waves": [{"maxConcurrent": 2}]}"#,
@@ -40,16 +45,23 @@ impl Random {
 
 #[derive(Default)]
 pub(super) struct Replica {
-    objects: BTreeMap<Digest, Arc<Identities>>,
-    connections: BTreeMap<String, Connection>,
+    bodies: BTreeMap<Digest, Arc<[u8]>>,
+    pub(super) connections: BTreeMap<String, Connection>,
     reports: BTreeMap<(String, String), Arc<Report>>,
-    defects: BTreeMap<String, Defect>,
+    pub(super) since_unix_millis: Option<u64>,
+    pub(super) defects: BTreeMap<String, Defect>,
     inputs: PlannerInputs,
 }
 
+impl Bodies for Replica {
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bodies.get(digest).cloned()
+    }
+}
+
 impl Facts for Replica {
-    fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        self.objects.get(&pair.variant).cloned()
+    fn last_report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
+        self.report(cluster, bundle)
     }
 }
 
@@ -59,6 +71,9 @@ impl StatusSource for Replica {
     }
     fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
         self.reports.get(&(cluster.to_owned(), bundle.to_owned())).cloned()
+    }
+    fn since_unix_millis(&self, _: &str, _: &str) -> Option<u64> {
+        self.since_unix_millis
     }
     fn planner_inputs(&self) -> PlannerInputs {
         self.inputs.clone()
@@ -73,10 +88,14 @@ pub(super) struct World {
     pub(super) fleet: Fleet,
     pub(super) replica: Replica,
     pub(super) changes: ReplicaChanges,
-    queue: ProposalQueue,
-    declared: BTreeMap<String, BTreeMap<String, String>>,
+    pub(super) queue: ProposalQueue,
+    pub(super) declared: BTreeMap<String, BTreeMap<String, String>>,
     /// By bundle: its content and policy.
-    bundles: BTreeMap<&'static str, (Pair, Option<&'static str>)>,
+    pub(super) bundles: BTreeMap<&'static str, (Pair, Option<&'static str>)>,
+    /// The bundles that are released together.
+    pub(super) application: &'static [&'static str],
+    /// The apply rules that the next edit needs.
+    pub(super) apply_rules: u32,
     size: usize,
     now_millis: u64,
     serial: u64,
@@ -88,8 +107,7 @@ impl World {
         let (replica, changes, declared, bundles) = Default::default();
         let (random, queue) = (Random(seed), ProposalQueue::new());
         let fleet = Fleet::new("h");
-        let mut world =
-            Self { random, fleet, replica, changes, queue, declared, bundles, size, now_millis: 1, serial: 0 };
+        let mut world = Self { random, fleet, replica, changes, queue, declared, bundles, application: &[], apply_rules: 0, size, now_millis: 1, serial: 0 };
         let (url, reference, path) = Default::default();
         world.queue.push(Command::Source { source: "main".into(), url, reference, path, verified: false });
         let (names, labels) = (vec!["*".into()], BTreeMap::new());
@@ -110,21 +128,22 @@ impl World {
     }
 
     fn next_entry(&mut self) -> Option<impl std::fmt::Debug + use<>> {
-        let unix_millis = 1_700_000_000_000 + self.now_millis;
+        let unix_millis = START_UNIX_MILLIS + self.now_millis;
         let away = self.fleet.clusters().iter().filter(|(name, _)| !self.is_connected(name));
         let offline: roaring::RoaringBitmap = away.map(|(_, cluster)| cluster.number).collect();
         let connectivity = Connectivity { disconnected: offline.clone(), offline, ..Connectivity::default() };
         self.queue.update_inputs(&self.fleet, connectivity, Arc::default(), Some(unix_millis / 60_000));
         let _ = self.queue.poll_timers(&self.fleet, unix_millis, self.now_millis);
         self.replica.inputs = self.queue.inputs().clone();
-        let next = self.queue.next(&self.fleet, &self.replica, &Guard::default(), unix_millis);
+        let next = self.queue.next(&self.fleet, &self.replica, unix_millis)?;
+        self.replica.bodies.extend(next.bodies.iter().map(|(digest, (_, body))| (*digest, Arc::clone(body))));
         // Many random operator requests do not fit the state, and are refused.
-        next.map(|next| (self.fleet.apply(&next.entry), next.entry))
+        Some((self.fleet.apply(&next.entry), next.entry))
     }
 
     pub(super) fn settle(&mut self) {
         let excess: Vec<_> = std::iter::from_fn(|| self.next_entry()).skip(2_000).take(4).collect();
-        assert!(excess.is_empty(), "the planner does not come to rest: {excess:?}");
+        assert!(excess.is_empty(), "the leader does not come to rest: {excess:?}");
     }
 
     pub(super) fn wait(&mut self, millis: u64) {
@@ -141,7 +160,7 @@ impl World {
             .insert(cluster.into(), region.map(|region| ("region".into(), region.into())).into_iter().collect());
     }
 
-    fn declare(&mut self) {
+    pub(super) fn declare(&mut self) {
         self.settle();
         while let Some(command) = publish::declare(&self.fleet, "main", &self.declared) {
             self.queue.push(command);
@@ -149,10 +168,18 @@ impl World {
         }
     }
 
-    fn connect(&mut self, cluster: &str, connected: bool) {
-        if self.fleet.clusters().get(cluster).is_some_and(|known| known.key.is_none()) {
+    pub(super) fn connect(&mut self, cluster: &str, connected: bool) {
+        if let Some(known) = self.fleet.clusters().get(cluster).filter(|known| known.key.is_none()) {
             let key = Digest::of(cluster.as_bytes());
             self.queue.push(Command::Enrol { cluster: cluster.into(), token: "t".into(), key });
+            self.queue.push(Command::Attach {
+                cluster: cluster.into(),
+                session: known.session + 1,
+                presented: 0,
+                uid: cluster.into(),
+                incarnation: known.incarnation,
+                backend: <_>::default(),
+            });
         }
         let connection = Connection { connected, seen_unix_millis: self.now_millis, ..Connection::default() };
         self.replica.connections.insert(cluster.into(), connection);
@@ -162,50 +189,65 @@ impl World {
     /// Gives a bundle new content: `own` objects, and optionally one that moves between bundles.
     pub(super) fn edit(&mut self, bundle: &'static str, own: usize, has_shared: bool, policy: Option<&'static str>) {
         self.serial += 1;
-        let variant = Digest::of(&self.serial.to_be_bytes());
-        let names = (0..own).map(|number| format!("{bundle}-{number}")).chain(has_shared.then(|| "shared".into()));
-        let objects =
-            names.map(|name| Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name });
-        self.replica.objects.insert(variant, Arc::new(objects.collect()));
-        self.bundles.insert(bundle, (Pair { variant, variables: Digest::default() }, policy));
+        let names = (0..own).map(|number| format!("{}-{number}", &bundle["main/".len()..]));
+        let objects = Vec::from_iter(names.chain(has_shared.then(|| "shared".into())).map(|name| {
+            let (metadata, data) = (json!({"name": name, "namespace": "shop"}), json!({"edit": self.serial.to_string()}));
+            Object::new(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})).unwrap()
+        }));
+        let settings = Settings { apply_rules: self.apply_rules, ..Settings::default() };
+        let variant = Variant { settings, objects: objects.iter().map(|object| object.digest).collect() };
+        self.replica.bodies.extend(objects.into_iter().map(|object| (object.digest, object.body)));
+        self.replica.bodies.insert(variant.digest(), variant.encode().into());
+        self.bundles.insert(bundle, (Pair { variant: variant.digest(), variables: Variables::default().digest() }, policy));
     }
 
-    pub(super) fn commit(&mut self) {
+    /// Returns the commit's name.
+    pub(super) fn commit(&mut self) -> String {
         self.declare();
         self.serial += 1;
         let targets = self.fleet.clusters().values().filter(|cluster| cluster.is_assignable());
         let targets: roaring::RoaringBitmap = targets.map(|cluster| cluster.number).collect();
         let bundles = self.bundles.iter().map(|(name, (pair, policy))| {
-            let policy = policy.map(|text| Arc::new(serde_json::from_str(text).unwrap()));
-            let depends_on = Vec::from_iter((*name == "main/web").then(|| "main/db".to_owned()));
-            (
-                (*name).to_owned(),
-                DesiredBundle { policy, depends_on, goal: vec![(*pair, targets.clone())], ..DesiredBundle::default() },
-            )
+            let is_shared = self.application.contains(name);
+            let policy = if is_shared { self.bundles.get(self.application[0]).and_then(|first| first.1) } else { *policy };
+            let has_dependency = *name == "main/web" && self.bundles.contains_key("main/db");
+            let desired = Desired {
+                wanted: [(*pair, targets.clone())].into_iter().collect(),
+                inputs: Inputs { is_edited: true, ..Inputs::default() },
+                policy: Arc::new(policy.map_or_else(RolloutPolicySpec::single_wave, |text| serde_json::from_str(text).unwrap())),
+                application: is_shared.then(|| "shop".into()),
+                depends_on: Vec::from_iter(has_dependency.then(|| serde_json::from_value(json!({"bundle": "main/db"})).unwrap())),
+                ..Desired::default()
+            };
+            ((*name).to_owned(), desired)
         });
-        let (source, commit) = ("main".into(), format!("commit-{:03}", self.serial));
-        let head = publish::Head { source, commit, bundles: bundles.collect(), ..publish::Head::default() };
-        publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.queue.push(command));
+        let goals = SourceGoals { bundles: bundles.collect(), ..SourceGoals::default() };
+        let commit = format!("c{:03}", self.serial);
+        let publish = Publish { source: "main".into(), commit: commit.clone(), ..Publish::default() };
+        self.queue.push_publication(publish, goals.into());
+        commit
     }
 
     pub(super) fn report(&mut self, cluster: &str, bundle: &str, sync: Sync, health: Health) {
-        let Some((known, state)) = self.fleet.clusters().get(cluster).zip(self.fleet.bundles().get(bundle)) else {
-            return;
-        };
-        let pair = self.fleet.assigned(state, known.number);
-        let problem = ObjectProblem::new(None, false, format!("{cluster} is {sync}"));
+        let problem = (health != Health::Healthy).then(|| ObjectProblem::new(None, false, format!("{cluster} is {sync}")));
+        self.report_problem(cluster, bundle, (sync, health), problem);
+    }
+
+    pub(super) fn report_problem(&mut self, cluster: &str, bundle: &str, (sync, health): (Sync, Health), problem: Option<ObjectProblem>) {
+        let Some((known, state)) = self.fleet.clusters().get(cluster).zip(self.fleet.bundle(bundle)) else { return };
+        let pair = state.running(known.number).and_then(|(_, entries)| entries.pair(known.number));
         let report = Report {
             bundle: bundle.into(),
             generation: known.generation,
             variant: pair.map(|pair| pair.variant),
-            variables: Digest::default(),
+            variables: Variables::default().digest(),
             sync: if pair.is_some() { sync } else { Sync::Removing },
             health,
-            drifted: self.size < 20 && self.random.below(20) == 0,
-            suspended: false,
+            drifted: (2..20).contains(&self.size) && self.random.below(20) == 0,
+            suspended: problem.as_ref().is_some_and(|one| one.reason == Some(ProblemReason::SuspendedLocally)),
             installed: true,
             objects: pair.map_or(0, |_| 1),
-            problems: (health != Health::Healthy).then_some(problem).into_iter().collect(),
+            problems: problem.into_iter().collect(),
             problems_more: 0,
             release: Default::default(),
             since_unix_millis: self.now_millis,
@@ -265,41 +307,44 @@ impl World {
     }
 
     fn operate(&mut self, cluster: String, name: &str) {
-        let Some(bundle) = self.fleet.bundles().get(name) else { return };
-        let steering = self.random.pick(&[
+                let steering = self.random.pick(&[
             RolloutAction::Pause,
             RolloutAction::Resume,
-            RolloutAction::Approve { wave: 1 },
+            RolloutAction::Approve { commit: None, wave: None },
             RolloutAction::Retry { cluster: None },
             RolloutAction::Skip { cluster: cluster.clone() },
             RolloutAction::Abort,
             RolloutAction::Supersede,
             RolloutAction::Expedite,
-            RolloutAction::RollBack { to: self.fleet.find_rollback_target(bundle, "").unwrap_or_default() },
+            RolloutAction::RollBack { to: None },
             RolloutAction::Unpin,
         ]);
         let (scope, duration_millis) = (self.random.pick(&[None, Some(name.to_owned())]), 120_000);
-        let goal = bundle.rollout.as_ref().map(|rollout| rollout.goal).unwrap_or_default();
         let action = match self.random.below(14) {
             12 => OperatorAction::Freeze(FreezeAction::Start { spec: Box::default(), duration_millis }),
             13 => OperatorAction::Freeze(FreezeAction::Expedite {
                 bundle: name.into(),
-                goal: self.fleet.delivery().goal_digest(bundle),
+                goal: None,
             }),
             0 => OperatorAction::Suspend { cluster, bundle: scope, duration_millis },
             1 => OperatorAction::RemoveCluster(cluster),
             2 => OperatorAction::ReplaceCluster(cluster),
             3 | 4 => {
-                OperatorAction::ApproveDeletions { bundle: name.into(), shown: held_digest(&held(&self.fleet, bundle)) }
+                OperatorAction::ApproveDeletions { bundle: name.into(), shown: held_digest(&Context::new(&self.fleet, &self.replica).held_deletions(name)) }
             }
-            _ => OperatorAction::Rollout { bundle: name.into(), goal, action: steering },
+            _ => OperatorAction::Rollout { bundle: name.into(), goal: None, action: steering },
         };
+        self.request(action);
+    }
+
+    pub(super) fn request(&mut self, action: OperatorAction) {
         self.serial += 1;
         let request = OperatorRequest {
             groups: Vec::new(),
             request: self.serial.to_string(),
             actor: "ann".into(),
-            reason: String::new(),
+            reason: "an audit".into(),
+            answer: None,
             action,
         };
         assert!(self.queue.push_request(request));
