@@ -129,8 +129,7 @@ impl Delivery {
         }
         // After an outage of the registry, most of the fleet would otherwise update late, without a wave's soak.
         let updated = app.deployments.runs.select(|version| version.release == Some(release.number));
-        let all_late =
-            self.members(app.id).map(|(_, bundle)| bundle.pulls.get(&(release.content, Pull::Late)) - &updated).union();
+        let all_late = self.late(app, release) - &updated;
         let goes_on = |wave: &Wave| {
             let has_stand_in = wave.sample.is_some();
             wave.offline != Offline::Wait && (has_stand_in || all_late.len() <= updated.len())
@@ -150,8 +149,23 @@ impl Delivery {
         if among.is_empty() || !(0..notes.waves.len()).any(has_prepull) {
             return Vec::new();
         }
-        let waves = hub_releases::waves_of(&self.rules, app, release.number, among.clone());
-        waves.into_iter().filter(|(index, _)| has_prepull(*index)).collect()
+        let (mut waves, mut rest) = (Vec::new(), among.clone());
+        // A canary that a stand-in has replaced goes on pulling for its wave. In another wave it would not be late, and
+        // so would be chosen again.
+        for (index, wave) in release.declaration.waves.iter().enumerate() {
+            let is_running = matches!(release.marks.waves[index].progress, Progress::Begun | Progress::Overtaking);
+            if wave.sample.is_some() && is_running && has_prepull(index) {
+                let late = self.late(app, release) & app.deployments.stage.get(&wave.stage) & &rest;
+                rest -= &late;
+                waves.push((index, late));
+            }
+        }
+        waves.extend(hub_releases::waves_of(&self.rules, app, release.number, rest));
+        waves.into_iter().filter(|(index, own)| has_prepull(*index) && !own.is_empty()).collect()
+    }
+
+    fn late(&self, app: &Application, release: &Release) -> Clusters {
+        self.members(app.id).map(|(_, bundle)| bundle.pulls.get(&(release.content, Pull::Late))).union()
     }
 
     fn may_pull(&self, app: &Application, release: &Release, index: usize) -> bool {

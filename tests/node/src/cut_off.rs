@@ -104,7 +104,7 @@ impl<'a> EdgeSite<'a> {
 
     /// Without a time, the bundle is not reverted.
     fn commit(&self, name: &str, mut spec: Json, revert_after: Option<&str>) -> Result<String> {
-        let waves = json!([{"name": "canary", "selector": {"matchLabels": {"wave": "canary"}}}, {"name": "later"}]);
+        let waves = json!([{"name": "canary", "soak": "0s", "selector": {"matchLabels": {"wave": "canary"}}}, {"name": "later"}]);
         let mut policy = json!({"waves": waves});
         revert_after.into_iter().for_each(|after| policy["revertIfCutOff"] = after.into());
         for (field, value) in [("namespace", "drover-system"), ("adopt", "always"), ("rollout", name)] {

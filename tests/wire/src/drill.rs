@@ -70,7 +70,8 @@ impl Drill {
         std::fs::write(fleet.hub_dir().join("port"), port)?;
         fleet.start_hub()?;
         fleet.wait("the cluster has reported", |status| status["recovery"]["unreported_clusters"] == 0)?;
-        fleet.drover(&["hub", "resume"]).map(drop)
+        fleet.drover(&["hub", "resume"])?;
+        fleet.drover(&["rollout", "resume", "web"]).map(drop)
     }
 
     pub fn wait_for_three_voters(&self) -> Result<()> {

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use proto_wire::control::ResumeHub;
 use proto_wire::control::execute_request::Command;
-use proto_wire::status::{FleetStatus, GetFleetStatusRequest, RolloutDetails, RolloutPhase, SourceDetails};
+use proto_wire::status::{FleetStatus, GetFleetStatusRequest, SourceDetails};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -17,12 +17,17 @@ use crate::output::{self, Output};
 /// Further names in a list are only counted.
 const NAMES_SHOWN: usize = 5;
 
+const DIFFERING: &str = "\
+These deployments differ from Git or are suspended. Each stays as it is until you also run `drover rollout resume BUNDLE`.
+Git's head then goes through the bundle's stages, waves and approvals:
+";
+
 /// The only list of what a restore forgets. The manual quotes it.
 const FORGOTTEN: &str = "\
-Spokes report suspensions, pauses, aborts, rollbacks and pins. The hub has forgotten these, if they happened after the backup:
+The hub has forgotten these, if they happened after the backup:
   revocations of operators, users, tokens and clusters: repeat them now
-  `drover freeze` and removals of clusters: repeat them before you resume
-  suspensions, pauses, aborts, rollbacks and pins that are not shown above: repeat them before you resume
+  `drover freeze`, removals of clusters, and suspensions that are not shown above: repeat them before you resume
+  failures, pauses, aborts and rollbacks: fix or revert such a release in Git before you resume its bundle
   approvals and skips: repeat them when a rollout asks for them
   approvals of force-pushes: repeat those that `drover get sources` asks for
   new API tokens and join tokens: create them again
@@ -45,8 +50,7 @@ pub struct Arguments {
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let status = client.status(GetFleetStatusRequest::default()).await?;
     if status.recovery.is_some() {
-        let rollouts = client.rollouts().await?.rollouts;
-        output::write_stderr(describe_changes(&status, &rollouts).trim_end());
+        output::write_stderr(describe_changes(&status).trim_end());
     } else if arguments.dry_run {
         return Err(Error::Refused("the hub is not paused for recovery, so there is nothing to resume".into()).into());
     }
@@ -64,22 +68,7 @@ struct Change<'a> {
     action: String,
 }
 
-/// Why a rollout leaves its clusters as they are, and the next step.
-fn stop_of(rollout: &RolloutDetails) -> Option<String> {
-    let bundle = &rollout.bundle;
-    match rollout.phase() {
-        RolloutPhase::Paused => Some(format!("stay, paused; go on with `drover rollout resume {bundle}`")),
-        RolloutPhase::Aborted | RolloutPhase::Failed if !rollout.is_rollback => {
-            Some("stay, because the release in Git has failed, or was aborted or rolled back".into())
-        }
-        _ if !rollout.pinned.is_empty() => Some("follow the pinned release instead of Git".into()),
-        _ if rollout.is_rollback => Some("finish the rollback".into()),
-        _ => None,
-    }
-}
-
-fn describe_changes(status: &FleetStatus, rollouts: &[RolloutDetails]) -> String {
-    let stops = BTreeMap::from_iter(rollouts.iter().filter_map(|one| Some((&one.bundle, stop_of(one)?))));
+fn describe_changes(status: &FleetStatus) -> String {
     let mut changes: BTreeMap<Change<'_>, Vec<&str>> = BTreeMap::new();
     for cluster in &status.clusters {
         for deployment in cluster.deployments.iter().filter(|one| !one.up_to_date || one.suspended) {
@@ -88,10 +77,6 @@ fn describe_changes(status: &FleetStatus, rollouts: &[RolloutDetails]) -> String
                 "stay, suspended".to_owned()
             } else if deployment.variant.is_empty() && !deployment.goal_variant.is_empty() {
                 "install".to_owned()
-            } else if deployment.may_be_rolled_back {
-                "hold, because the hub may have lost a rollback".to_owned()
-            } else if let Some(stop) = stops.get(bundle) {
-                stop.clone()
             } else if deployment.goal_variant.is_empty() {
                 "remove".to_owned()
             } else if deployment.change_commit.is_empty() {
@@ -104,16 +89,14 @@ fn describe_changes(status: &FleetStatus, rollouts: &[RolloutDetails]) -> String
     }
     let mut text = String::from(match changes.is_empty() {
         true => "No known deployment differs from the commit that the hub has read.\n",
-        false => {
-            "These deployments differ from Git or are suspended. Changes go through their stages, waves and approvals:\n"
-        }
+        false => DIFFERING,
     });
     for (Change { bundle, action }, clusters) in changes {
         let _ = writeln!(text, "  {bundle} in {}: {action}", abridge(&clusters));
     }
     if let Some(count) = status.recovery.map(|recovery| recovery.unreported_clusters).filter(|count| *count > 0) {
         let _ = writeln!(text, "Clusters that have not reported yet, and are shown as in the backup: {count}.");
-        text += "Add no cluster before they report: it could get the backup's release, even one withdrawn since.\n";
+        text += "A new cluster gets a bundle only once they have reported, or you have resumed that bundle.\n";
     }
     let unread = Vec::from_iter(status.sources.iter().filter(|source| !is_read(source)).map(|source| &*source.name));
     if !unread.is_empty() {
@@ -150,13 +133,13 @@ mod tests {
         };
         let down = SourceDetails { error: "timed out".into(), ..source("down", "c1") };
         let sources = vec![down, source("loading", "c2"), source("read", "c1"), source("unfetched", "")];
-        let text = describe_changes(&FleetStatus { sources, ..Default::default() }, &[]);
+        let text = describe_changes(&FleetStatus { sources, ..Default::default() });
         assert!(text.contains("so more may change: down, loading, unfetched.\n"), "{text}");
     }
 
     #[test]
     fn guide_quotes_the_list_that_is_printed() {
-        assert!(describe_changes(&FleetStatus::default(), &[]).ends_with(FORGOTTEN));
+        assert!(describe_changes(&FleetStatus::default()).ends_with(FORGOTTEN));
         assert!(include_str!("../../../../docs/guides/disaster-recovery.md").contains(FORGOTTEN));
     }
 }

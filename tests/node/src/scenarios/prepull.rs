@@ -45,7 +45,8 @@ fn release(bundle: &Bundle<'_>, name: &str, image: &str, wave: &Json) -> Release
         json!({"runAsNonRoot": true, "runAsUser": 1000, "seccompProfile": {"type": "RuntimeDefault"}});
     app.pod()["imagePullSecrets"] = json!([{"name": "login"}]);
     let mut release = Release::of(&app);
-    release.policy["waves"] = json!([{"name": "lab", "selector": {"matchLabels": {"wave": "later"}}}, wave]);
+    release.policy["waves"] =
+        json!([{"name": "lab", "soak": "0s", "selector": {"matchLabels": {"wave": "later"}}}, wave]);
     release
 }
 

@@ -141,7 +141,10 @@ fn restore_from_old_backup_changes_nothing_until_resumed() -> Result<()> {
     ensure!(text.starts_with("hub: recovered from") && text.contains("drover hub resume"), "{text}");
 
     fleet.drover(&["hub", "resume", "--reason", "looked at it"])?;
-    // The undeclared bundle needs approval to be deleted; everything else converges to Git.
+    // No cluster runs Git's head, so each bundle waits for a person. The undeclared one also needs approval to be deleted.
+    for bundle in ["web", "extra"] {
+        fleet.drover(&["rollout", "resume", bundle])?;
+    }
     approve(&fleet, "extra")?;
     fleet.wait("extra is gone", |status| {
         fleet::is_settled(status, &third) && fleet::bundle(status, "a", "main/extra").is_none()

@@ -6,7 +6,6 @@ mod old_disks;
 mod replica_status;
 mod replicas;
 mod restore;
-mod restore_moved;
 mod restore_renamed;
 
 const OPERATING: &str = "docs/guides/operating-the-hub.md";

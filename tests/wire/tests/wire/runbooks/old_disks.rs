@@ -51,6 +51,8 @@ fn recover(runbook: &mut Runbook, release: usize) -> Result<()> {
     check_unchanged(runbook, release)?;
     let resume = commands(DISASTER_RECOVERY, "Resume after a restore or recovery")?;
     runbook.follow(&[find(&resume, "hub resume --dry-run")?, find(&resume, "hub resume --reason")?])?;
+    check_unchanged(runbook, release)?;
+    runbook.set("BUNDLE", "web").follow(&[find(&resume, "rollout resume")?])?;
     runbook.wait_for_release(release)?;
     for number in [1, 3] {
         fs::remove_dir_all(runbook.hub.dir(number))?;

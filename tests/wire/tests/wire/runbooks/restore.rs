@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use tests_tools::Program;
-use tests_tools::fleet::wait_for_value;
+use tests_tools::fleet::{bundle, wait_for_value};
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
 use tests_wire::runbook::{HUB_ARGS, Runbook, commands, find};
@@ -28,7 +28,7 @@ fn declarations(stores: &str) -> String {
         declare(
             "RolloutPolicy",
             name,
-            &format!("spec: {{waves: [{{selector: {{matchLabels: {{site: lab}}}}}}, {stores}]}}"),
+            &format!("spec: {{waves: [{{selector: {{matchLabels: {{site: lab}}}}, soak: 0s}}, {stores}]}}"),
         )
     };
     let bundle = |name: &str| {
@@ -96,7 +96,6 @@ fn lose_the_hub() -> Result<Runbook> {
         wait_for_trail(&runbook, &["lab"], bundle, &[1, 2])?;
     }
     runbook.follow(&["drover rollout abort aborted --reason bad", "drover suspend repair --for 5h --reason repair"])?;
-    // A spoke has the receipts from before a release by the time that it applies that.
     push(&runbook, "passed", 3)?;
     wait_for_trail(&runbook, &["lab", "store"], "passed", &[1, 2, 3])?;
     let spoke = format!("drover-spoke status --dir {}", runbook.hub.fleet.spoke_dir("repair").display());
@@ -105,7 +104,7 @@ fn lose_the_hub() -> Result<Runbook> {
         runbook.hub.kill(number);
         fs::remove_dir_all(runbook.hub.dir(number))?;
     }
-    // Without the approval, only what the hub recalls keeps these releases from the stores.
+    // Without the approval, only the hold of the restore keeps these releases from the stores.
     runbook.hub.fleet.repo.write("drover.yaml", &open)?;
     push(&runbook, "unseen", 2)?;
     Ok(runbook)
@@ -115,28 +114,30 @@ pub(super) fn restore(runbook: &mut Runbook) -> Result<()> {
     runbook.at(1)?.follow(&commands(DISASTER_RECOVERY, "Restore a backup")?).map(drop)
 }
 
-/// The release that no cluster had seen goes out, and nothing else moves, also when commands are repeated.
+/// Only a bundle that runs Git's head follows Git by itself. Each other one waits for a person, or for a revert.
 fn check_only_expected_moves(runbook: &mut Runbook) -> Result<()> {
-    wait_for_trail(runbook, &["lab", "store"], "unseen", &[1, 2])?;
-    runbook.expect("drover rollback pinned --reason again", 0, "already pinned")?;
-    runbook.expect("drover rollout abort aborted --reason again", 1, "")?;
-    push(runbook, "pinned", 4)?;
-    push(runbook, "unseen", 3)?;
-    wait_for_trail(runbook, &["lab", "store"], "unseen", &[1, 2, 3])?;
+    push(runbook, "passed", 4)?;
+    wait_for_trail(runbook, &["lab", "store"], "passed", &[1, 2, 3, 4])?;
     for cluster in CLUSTERS {
         assert_eq!(trail(runbook, cluster, "pinned")?, [1, 2, 3, 2], "{cluster}");
+        assert_eq!(trail(runbook, cluster, "unseen")?, [1], "{cluster}");
     }
-    for (cluster, bundle) in [("store", "aborted"), ("store", "partial"), ("repair", "unseen"), ("repair", "partial")] {
+    for (cluster, bundle) in [("store", "aborted"), ("store", "partial"), ("repair", "partial")] {
         assert_eq!(trail(runbook, cluster, bundle)?, [1], "{bundle} in {cluster}");
     }
-    assert_eq!(trail(runbook, "repair", "passed")?, [1, 2]);
+    runbook.expect("drover explain store partial", 0, "held (recovery)")?;
 
     let steps = commands(DISASTER_RECOVERY, RESUME)?;
-    runbook.set("BUNDLE", "partial").follow(&[find(&steps, "rollout resume")?])?;
-    wait_for_trail(runbook, &["lab", "store"], "partial", &[1, 2])?;
-    runbook.follow(&["drover rollback pinned --unpin"])?;
+    for bundle in ["partial", "unseen"] {
+        runbook.set("BUNDLE", bundle).follow(&[find(&steps, "rollout resume")?])?;
+        wait_for_trail(runbook, &["lab", "store"], bundle, &[1, 2])?;
+    }
+    let revert = push(runbook, "pinned", 2)?;
+    runbook.hub.fleet.wait("the revert", |status| status["sources"][0]["commit"] == *revert)?;
+    push(runbook, "pinned", 4)?;
     wait_for_trail(runbook, &["lab", "store"], "pinned", &[1, 2, 3, 2, 4])?;
     assert_eq!(trail(runbook, "store", "aborted")?, [1]);
+    assert_eq!((trail(runbook, "repair", "passed")?, trail(runbook, "repair", "unseen")?), (vec![1, 2], vec![1]));
     Ok(())
 }
 
@@ -149,9 +150,9 @@ fn restore_a_backup() -> Result<()> {
     let is_complete = |text: &String| text.contains("main/unseen in lab") && !text.contains("have not reported");
     let listed = wait_for_value("all reports", || Ok(runbook.run(find(&steps, "--dry-run")?)?.stderr), is_complete)?;
     for line in [
-        "main/aborted in store: stay, because the release in Git",
-        "main/partial in store: stay, paused",
-        "main/pinned in lab, store: follow the pinned release",
+        "main/aborted in store: update",
+        "main/partial in store: update",
+        "main/pinned in lab, store: update",
         "main/unseen in lab, store: update",
         "main/unseen in repair: stay, suspended",
     ] {
@@ -176,8 +177,12 @@ fn restore_and_resume_before_any_cluster_has_reported() -> Result<()> {
     restore(&mut runbook)?;
     let steps = commands(DISASTER_RECOVERY, RESUME)?;
     runbook.until(find(&steps, "--dry-run")?, 0, "main/unseen")?;
-    runbook.expect("drover rollback pinned --reason again", 1, "does not know yet what the clusters run")?;
     runbook.expect(find(&steps, "--reason")?, 0, "have not reported yet")?;
     CLUSTERS.iter().try_for_each(|cluster| signal(&mut runbook, "CONT", cluster))?;
+    runbook.hub.fleet.wait("all reports", |status| {
+        ["lab", "store"]
+            .iter()
+            .all(|name| bundle(status, name, "main/passed").is_some_and(|own| own["up_to_date"] == true))
+    })?;
     check_only_expected_moves(&mut runbook)
 }
