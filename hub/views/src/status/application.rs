@@ -40,11 +40,11 @@ pub(super) fn finding_hold(context: &Context<'_>, stage: BundleStage<'_>, number
     Some(Hold { bundle: Some(other.to_owned()), ..hold(kind, None, message) })
 }
 
-/// A bundle that fails in the cluster, and that this application can have broken.
+/// A bundle that fails in the cluster, and that this application can have broken. A dependent goes first.
 pub(super) fn harmed(stage: BundleStage<'_>, cluster: Cluster) -> Option<&str> {
-    let mut exposed = stage.delivery.rules.applications.iter().filter(|other| can_break(stage.app, other));
-    let broken = exposed.find(|other| places::find(other.deployments.flags.get(&Flag::Broken), cluster).is_some())?;
-    bundle_in(stage, broken, cluster)
+    let exposed = stage.delivery.rules.applications.iter().filter(|other| can_break(stage.app, other));
+    let broken = exposed.filter(|other| places::find(other.deployments.flags.get(&Flag::Broken), cluster).is_some());
+    bundle_in(stage, broken.min_by_key(|other| !other.header.needs.contains(&stage.app.id))?, cluster)
 }
 
 fn can_break(app: &Application, other: &Application) -> bool {

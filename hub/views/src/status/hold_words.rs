@@ -208,17 +208,18 @@ impl<'a> Subject<'a> {
         self.context.cluster_name(place).filter(|_| !self.context.is_steady)
     }
 
+    /// It names no cluster of another stage, because a caller's scope may cover only this one.
     fn doubt(self, place: Cluster) -> Message {
         let name = self.stage.name;
-        let Some(cluster) = self.named(place) else {
-            return Message::new("the rollout goes no further while an earlier cluster is not known to work")
-                .advise_command("see ", format!("drover rollout describe {name}"));
-        };
         let theirs = self.stage.app.deployments.stage.key_of(place).and_then(|stage| self.stage.in_stage(*stage));
         let bundle = theirs.map_or(name, |other| other.name);
-        Message::new(format!("the rollout goes no further until {bundle} works in {cluster}"))
-            .advise_command("see ", format!("drover explain {cluster} {bundle}"))
-            .advise_command("to go on without it, run ", format!("drover rollout skip {bundle} --cluster {cluster}"))
+        let Some(cluster) = self.named(place).filter(|_| bundle == name) else {
+            return Message::new(format!("the rollout goes no further while {bundle} is in doubt in another cluster"))
+                .advise_command("see ", format!("drover rollout describe {bundle}"));
+        };
+        Message::new(format!("the rollout goes no further until {name} works in {cluster}"))
+            .advise_command("see ", format!("drover explain {cluster} {name}"))
+            .advise_command("to go on without it, run ", format!("drover rollout skip {name} --cluster {cluster}"))
     }
 
     fn slot(self, wave: ReleaseWave<'_>) -> Hold {
