@@ -3,8 +3,9 @@
 use hub_core::state::{Attribution, Fleet, stored_text};
 use hub_delivery::facts::Actor;
 use hub_delivery::facts::journal::{self, Ending};
+use hub_views::status::bundle_stage::BundleStage;
 use hub_views::status::{
-    self, BundleStage, EarlierRollout, Phase, RollbackCheck, RolloutView, UnrestoredCluster, WaveState, WaveView,
+    self, EarlierRollout, Phase, RollbackCheck, RolloutView, UnrestoredCluster, WaveState, WaveView,
 };
 use proto_wire::status::{self as wire, PastRollout, PastWave, RolloutDetails, RolloutPhase, Wave};
 use proto_wire::timestamp;

@@ -6,7 +6,6 @@ use hub_views::status;
 use proto_wire::status::{ClusterIssue, PastRollout, RolloutDetails, SourceDetails};
 
 use super::rollouts::{rollout, with_unrestored};
-use crate::api::status::fleet_wire::count;
 use crate::status::StatusStore;
 
 pub(super) fn sources(fleet: &Fleet, visible: Option<&Visible>, mut sources: Vec<SourceDetails>) -> Vec<SourceDetails> {
