@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use proto_wire::status::{
-    GetRolloutChangesRequest, ReleasedWave, ResourceKind, RolloutDetails, RolloutPhase, Wave, WaveState,
+    GetRolloutChangesRequest, ReleasedWave, ResourceKind, RolloutDetails, RolloutPhase, RolloutState, Wave, WaveState,
 };
 
 use super::form::{short_field, with_reason};
@@ -40,6 +40,7 @@ pub(crate) async fn confirm(page: &mut Page, client: &Client, at: &Location) -> 
     page.add(Slot::Top, "header", header);
     let review = match action {
         Action::ApproveDeletions => review_deletions(client, at).await?,
+        Action::Approve if view::hex(&rollout.goal) != at.get("goal") => review_earlier(client, at, &rollout).await?,
         _ => review_rollout(client, at, action, &rollout).await?,
     };
     if !may_operate {
@@ -66,6 +67,32 @@ async fn review_deletions(client: &Client, at: &Location) -> Result<Option<Revie
         details: view::card("Blocked deletions", "", blocked.list()),
         release: String::new(),
     }))
+}
+
+/// The approval of a release that a newer one follows. `None` once it no longer waits at that wave.
+async fn review_earlier(client: &Client, at: &Location, rollout: &RolloutDetails) -> Result<Option<Review>> {
+    let earlier = rollout.earlier.iter().find(|earlier| {
+        let is_shown = view::hex(&earlier.goal) == at.get("goal") && earlier.wave_index.to_string() == at.get("wave");
+        is_shown && earlier.state() == RolloutState::AwaitingApproval
+    });
+    let Some(earlier) = earlier else { return Ok(None) };
+    let request = GetRolloutChangesRequest {
+        bundle: rollout.bundle.clone(),
+        candidate_commit: view::hex(&earlier.goal),
+        approve_wave: Some(earlier.wave_index),
+        all_clusters: true,
+        ..<_>::default()
+    };
+    let (found, commits) =
+        tokio::try_join!(client.get_rollout_changes(request), client.commits(vec![(&rollout.bundle, &earlier.commit)]))?;
+    let facts = vec![
+        ("Bundle", html! { (rollout.bundle) }),
+        ("Commit", view::commit_in_full(&earlier.commit, &commits)),
+        ("Wave", html! { strong { (earlier.wave) } }),
+        ("Releases", released(&found.released_waves)),
+    ];
+    let details = html! { (view::changes::unreached(&found)) (view::changes::changes("What changes", &found)) };
+    Ok(Some(Review { facts, details, release: String::new() }))
 }
 
 /// `None` if the rollout is no longer the one that the user saw, or no longer needs the action.

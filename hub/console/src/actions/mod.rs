@@ -109,7 +109,7 @@ impl Action {
             }
             Self::Retry if rollout.cannot_retry => false,
             Self::Retry => {
-                let was_rolled_back = rollout.is_rollback && rollout.has_queued && rollout.pinned.is_empty();
+                let was_rolled_back = rollout.is_rollback && rollout.pinned.is_empty();
                 matches!(phase, RolloutPhase::Failed | RolloutPhase::Aborted)
                     || was_rolled_back
                     || rollout.waves.iter().any(|wave| wave.failed > 0)
@@ -121,7 +121,10 @@ impl Action {
                 is_in_progress || (phase == RolloutPhase::Done && rollout.healthy_clusters < rollout.clusters)
             }
             Self::Expedite => is_in_progress && phase != RolloutPhase::Failed && rollout.expedited_by.is_none(),
-            Self::Supersede => is_in_progress && rollout.has_queued && rollout.pinned.is_empty(),
+            // A release that waits behind a stop needs an approval instead.
+            Self::Supersede => {
+                is_in_progress && rollout.has_queued && rollout.pinned.is_empty() && !Self::Approve.applies_to(rollout)
+            }
         }
     }
 

@@ -61,6 +61,7 @@ impl Delivery {
         }
         self.follow(rules);
         self.records[&home.app].starting.clear(&restarted);
+        self.forget_metrics(home.app, &restarted);
         if let Some(number) = done.release {
             let decisions = &mut Arc::make_mut(&mut self.records[&home.app].releases[&number]).decisions;
             decisions.push(Decision { stage: home.stage, act, by: by.clone() });

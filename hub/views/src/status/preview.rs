@@ -324,3 +324,6 @@ pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
     );
     Some(Waiting { commit: commit.into(), is_queued, message })
 }
+
+#[cfg(test)]
+mod tests;

@@ -89,20 +89,19 @@ fn rollback_restores_the_variables_of_the_named_commit() -> Result<()> {
     ensure!(rollout(&hub, "web")?["number"] == number);
     expect(&hub, "explain prod web --variables", 0, "1.3 (desired; the cluster has 1.1)")?;
 
-    expect(&hub, "rollback web --unpin", 0, "Git still asks for the release that was rolled back")?;
-    let second = release(&hub, ("2.0", "2.0"), "b")?;
+    expect(&hub, "rollback web --unpin", 0, "stays pinned, because Git has no commit after")?;
+    hub.fleet.repo.write("web/web.yaml", &manifest("b"))?;
+    let second = hub.commit("drover.yaml", &declarations("2.0", "2.0"))?;
+    hub.fleet.wait("the fix", |status| status["sources"][0]["commit"] == *second)?;
+    expect(&hub, "rollback web --unpin", 0, "follows Git again")?;
+    deployed(&hub, &second)?;
     release(&hub, ("2.1", "2.1"), "c")?;
     release(&hub, ("2.2", "2.2"), "d")?;
     hub.restart()?;
     roll_back(&hub, &format!("rollback web --to {second}"), &second, "2.0/b")?;
-    roll_back(
-        &hub,
-        &format!("rollback web --to {undone}"),
-        "warning: that release failed or was rolled back",
-        "1.3/a",
-    )?;
-    expect(&hub, "rollback web --to=", 2, "a value is required")?;
-    expect(&hub, "rollback web --to 0000000", 1, "no release or commit").map(drop)
+    expect(&hub, &format!("rollback web --to {undone}"), 1, "so no cluster returns to it")?;
+expect(&hub, "rollback web --to=", 2, "a value is required")?;
+    expect(&hub, "rollback web --to 0000000", 1, "no rollout, commit or release").map(drop)
 }
 
 #[test]

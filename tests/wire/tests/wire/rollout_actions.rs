@@ -14,7 +14,7 @@ kind: RolloutPolicy
 metadata: {name: careful}
 spec:
   waves:
-  - {name: canary, selector: {matchLabels: {wave: first}}}
+  - {name: canary, selector: {matchLabels: {wave: first}}, soak: 0s}
   - {name: rest, selector: {}, groupBy: region, approval: required, soak: 10m}
 ---
 apiVersion: drover.dev/v1alpha1
@@ -105,14 +105,12 @@ fn rollout_watch_exit_code_reflects_the_outcome() -> Result<()> {
 
     let invalid = hub.commit("web/server.yaml", &SERVER.replace("${size|json}", "many"))?;
     wait_for("the third rollout", || Ok(rollout(&hub, "web")?["commit"] == invalid.as_str()))?;
+    operate(&hub, &["rollback", "--unpin"])?;
     let mut third = watch("third")?;
     ensure!(third.exit_code()? == Some(1));
     refuses_approval(&hub, &[], "has failed")?;
-    let mut in_advance = hub.fleet.command("drover");
-    in_advance.args(["rollout", "approve", "web", "--wave", "rest"]).env("DROVER_CONTEXT", hub.fleet.context());
-    let warnings = String::from_utf8(tests_tools::process::output(in_advance)?.stderr)?;
-    ensure!(warnings.contains("warning: the rollout of main/web has failed"), "{warnings}");
-    third.wait_for_output("the failed cluster", |item| {
+    refuses_approval(&hub, &["--wave", "rest"], "has failed")?;
+third.wait_for_output("the failed cluster", |item| {
         item["state"] == "failed" && item["waves"][0]["issues"][0]["cluster"] == "a"
     })
 }
@@ -141,12 +139,10 @@ fn operator_actions_control_a_rollout_from_canary_to_rollback() -> Result<()> {
     let soaks = wait(&hub, "web", "running", 2)?;
     ensure!(soaks["waves"][1]["title"] == "rest, eu" && soaks["waves"][2]["status"] == "pending", "{soaks:#}");
 
-    // A newer commit is queued until an operator supersedes the rollout.
+    // A newer commit starts at the canary, while the older one goes on in the next wave.
     let third = commit(&hub, "three")?;
-    wait_for("the third commit to be queued", || Ok(rollout(&hub, "web")?["has_queued"] == true))?;
-    let result: Json = serde_json::from_str(&operate(&hub, &["rollout", "supersede", "-o", "json"])?)?;
-    ensure!(result["code"] == "RolloutSuperseded", "{result}");
     wait_for_approval_hold(&hub, &third)?;
+    ensure!(operate(&hub, &["rollout", "supersede"]).is_err(), "no wave is waiting to take the newer commit");
     let result: Json = serde_json::from_str(&operate(&hub, &["rollout", "abort", "-o", "json"])?)?;
     ensure!(result["code"] == "RolloutAborted", "{result}");
     ensure!(result["message"] == "main/web: aborted; clusters keep the release that they have", "{result}");

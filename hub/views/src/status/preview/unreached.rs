@@ -46,7 +46,7 @@ pub(super) fn of_rollout(
         let message = match obstacle {
             Obstacle::Held => hold::view(cx, stage.name, cluster)
                 .and_then(|view| view.deployment.hold)
-                .map(|hold| hold.message.into()),
+                .map(|hold| hold.message.to_string()),
             _ => Some(text.to_owned()),
         };
         let message = message.unwrap_or_else(|| "the release has no content for it".into());

@@ -38,6 +38,9 @@ fn changed_override_gets_a_canary_until_a_rollout_has_completed() -> Result<()> 
     shop.await_output("rollout describe web", &choice)?;
 
     shop.run("rollout abort web")?;
+    shop.release("4")?;
+    // After an abort, a newer release waits for a person.
+    shop.run("rollback web --unpin")?;
     ensure!(updated_by("4")? == covered);
     shop.approve("web")?;
     shop.finish()?;

@@ -44,10 +44,8 @@ fn approval_survives_skipping_the_only_canary() -> Result<()> {
 fn approval_survives_relabelling_the_only_canary() -> Result<()> {
     approval_survives(|shop| {
         shop.edit(CLUSTERS, "labels: {name: s1, ", "labels: {")?;
-        shop.push()?;
-        shop.await_output("rollout list", "`drover rollout skip main/web-prod --cluster s1`")?;
-        shop.run("rollout skip web-prod --cluster s1")
-    })
+        shop.push()
+})
 }
 
 /// Restores a backup from before version 2, which soaks in dev.
@@ -63,11 +61,10 @@ fn restore_during_a_soak(is_aborted: bool) -> Result<()> {
     }
     shop.restore(&backup)?;
     shop.keeps(&STORES, "1")?;
-    if is_aborted {
-        shop.await_output("rollout list", "aborted")?;
-        shop.run("rollout retry web-dev")?;
-    }
-    shop.run("rollout expedite web-dev --reason tested")?;
+    shop.run("rollout resume web-prod")?;
+    shop.keeps(&STORES, "1")?;
+    // The head is a new release, and what dev has run so far proves nothing.
+shop.run("rollout expedite web-dev --reason tested")?;
     shop.reaches(&STORES, "2")
 }
 

@@ -89,7 +89,11 @@ impl Shop {
         self.write(path, &text.replace(old, new))
     }
 
+    /// The first wave has no soak unless it names one, so that no test waits for the default minute.
     pub(super) fn policy(&self, name: &str, spec: &str) -> Result<()> {
+        let first = spec.split_once("waves: [{").and_then(|(_, waves)| waves.split("}, {").next());
+        let is_default = first.is_some_and(|wave| !wave.contains("soak:") && !wave.starts_with('}'));
+        let spec = &if is_default { spec.replacen("waves: [{", "waves: [{soak: 0s, ", 1) } else { spec.to_owned() };
         self.write(&format!("{name}.drover.yaml"), &document("RolloutPolicy", name, spec))
     }
 

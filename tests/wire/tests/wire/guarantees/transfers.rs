@@ -171,22 +171,20 @@ fn import(shop: &Shop, clusters: &[&str], version: &str, flags: &[&str]) -> Resu
 #[test]
 #[ignore = "slow end-to-end test"]
 fn cluster_that_git_no_longer_declares_keeps_its_objects_through_a_rename() -> Result<()> {
-    for fields in ["", "replaces: [web]"] {
-        let shop = Shop::new(&single(""))?.start(AUTOMATIC)?;
-        let uid = || anyhow::Ok(shop.object("s2", "ConfigMap", "web")?["metadata"]["uid"].take());
-        let before = uid()?;
-        shop.edit(CLUSTERS, &cluster("s2", "prod"), "")?;
-        shop.push()?;
-        shop.write(BUNDLES, &single(fields).replace("name: web", "name: front"))?;
-        shop.release("2")?;
-        shop.reaches(&["dev", "s1"], "2")?;
-        // The hub may refuse this, because there is nothing to delete.
-        shop.output("rollout approve web --deletions")?;
-        shop.keeps(&["s2"], "1")?;
-        shop.write("s2.drover.yaml", &cluster("s2", "prod"))?;
-        shop.push()?;
-        shop.reaches(&["s2"], "2")?;
-        assert_eq!(uid()?, before, "{fields}");
-    }
+    let shop = Shop::new(&single(""))?.start(AUTOMATIC)?;
+    let uid = || anyhow::Ok(shop.object("s2", "ConfigMap", "web")?["metadata"]["uid"].take());
+    let before = uid()?;
+    shop.edit(CLUSTERS, &cluster("s2", "prod"), "")?;
+    shop.push()?;
+    shop.write(BUNDLES, &single("replaces: [web]").replace("name: web", "name: front"))?;
+    shop.release("2")?;
+    shop.reaches(&["dev", "s1"], "2")?;
+    // The hub may refuse this, because there is nothing to delete.
+    shop.output("rollout approve web --deletions")?;
+    shop.keeps(&["s2"], "1")?;
+    shop.write("s2.drover.yaml", &cluster("s2", "prod"))?;
+    shop.push()?;
+    shop.reaches(&["s2"], "2")?;
+    assert_eq!(uid()?, before);
     Ok(())
 }

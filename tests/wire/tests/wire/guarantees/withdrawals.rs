@@ -23,7 +23,7 @@ fn approval_does_not_ship_a_force_pushed_commit() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
-fn reverted_commit_is_approved_only_as_a_hotfix() -> Result<()> {
+fn no_command_ships_a_reverted_commit() -> Result<()> {
     let shop = Shop::pipeline(MANUAL)?;
     let reverted = shop.release("2")?;
     shop.await_approval("web-prod")?;
@@ -32,14 +32,12 @@ fn reverted_commit_is_approved_only_as_a_hotfix() -> Result<()> {
     shop.release("1")?;
     shop.await_output("rollout list", "revert")?;
     shop.keeps(&STORES, "1")?;
-    for approval in ["rollout approve web-prod".to_owned(), format!("rollout approve web-prod --commit {reverted}")] {
-        let refusal = shop.run(&approval).err().map(|error| error.to_string()).unwrap_or_default();
-        ensure!(refusal.contains("Git has reverted a change") && refusal.contains("rollout hotfix"), "{refusal}");
+    for command in ["approve web-prod", "approve web-prod --commit ID", "hotfix web-prod --commit ID --reason needed"] {
+        let refusal = shop.run(&format!("rollout {}", command.replace("ID", &reverted))).err();
+        let refusal = refusal.map(|error| error.to_string()).unwrap_or_default();
+        ensure!(refusal.contains("Git has reverted a change"), "{command}: {refusal}");
     }
-    shop.keeps(&STORES, "1")?;
-    shop.run(&format!("rollout hotfix web-prod --commit {reverted} --reason needed"))?;
-    shop.approve("web-prod")?;
-    shop.reaches(&STORES, "2")
+    shop.keeps(&STORES, "1")
 }
 
 #[test]
@@ -63,7 +61,7 @@ fn commit_that_was_reverted_among_other_changes_is_not_started_by_an_approval() 
     shop.push()?;
     shop.await_approval("web-prod")?;
     let reverted = shop.release("2")?;
-    shop.await_output("rollout diff web-prod", "is eligible too")?;
+    shop.await_output("rollout diff web-prod", &reverted[..8])?;
     shop.run("suspend dev --for 1h --reason repairs")?;
     shop.write("web/more.yaml", &config_map("more", "2"))?;
     shop.release("1")?;
@@ -101,13 +99,13 @@ fn restored_hub_holds_the_clusters_that_went_back() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
-fn aborted_release_stays_out_when_it_moves_to_another_bundle() -> Result<()> {
+fn aborted_release_stays_out_when_its_bundle_is_renamed() -> Result<()> {
     let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
     shop.release("2")?;
     shop.await_approval("web")?;
     shop.run("rollout abort web")?;
     shop.policy("prod", AUTOMATIC)?;
-    shop.edit(BUNDLES, "name: web", "name: front")?;
+    shop.edit(BUNDLES, "web}\nspec: {", "front}\nspec: {replaces: [web], ")?;
     shop.push()?;
     shop.await_output("rollout list", "`drover rollout retry main/front`")?;
     shop.keeps(&STORES, "1")?;
@@ -182,13 +180,18 @@ fn wait_fails_for_a_commit_that_is_reverted_beneath_another() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
-fn adding_an_object_is_a_fix_in_every_wave() -> Result<()> {
+fn a_fix_after_an_abort_waits_for_a_person() -> Result<()> {
     let shop = Shop::new(&single(""))?.start(DEV_FIRST)?;
     shop.release("2")?;
     shop.await_approval("web")?;
     shop.run("rollout abort web")?;
     shop.write("web/templates/settings.yaml", &config_map("settings", "1"))?;
     shop.push()?;
+    shop.keeps(&["dev"], "2")?;
+    ensure!(shop.value("dev", "settings")?.is_empty(), "the fix has started by itself");
+    shop.run("rollout approve web")?;
+    shop.until("the fix in dev", || shop.value("dev", "settings"), |value| value == "1")?;
+    shop.keeps(&STORES, "1")?;
     shop.approve("web")?;
     shop.reaches(&STORES, "2")
 }
@@ -207,8 +210,8 @@ fn restoring_an_object_that_the_failed_release_deleted_is_a_fix() -> Result<()> 
     let withdrawn = shop.json("rollout describe web")?["number"].as_u64().unwrap_or_default();
     shop.write("web/templates/settings.yaml", &settings)?;
     shop.push()?;
-    // The Deployment is still invalid, so three rollouts follow: the attempt, its rollback and its withdrawal.
-    shop.until("another attempt", || shop.json("rollout describe web"), |last| last["number"] == withdrawn + 3)
+    // The Deployment is still invalid, so two rollouts follow: the attempt and its rollback.
+    shop.until("another attempt", || shop.json("rollout describe web"), |last| last["number"] == withdrawn + 2)
         .map(drop)
 }
 
