@@ -3,6 +3,7 @@ apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: platform}
 spec:
+  application: base                # released, approved and rolled back together with policies and monitoring
   rollout: half-at-a-time
   variables:
     cluster: {}

@@ -3,6 +3,7 @@ apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: policies}
 spec:
+  application: base
   rollout: half-at-a-time
   namespace: shop
   dependsOn:

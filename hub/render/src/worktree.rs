@@ -388,6 +388,7 @@ impl Worktree {
         }
         if self.is_complete {
             defects.extend(unused_policies(&self.catalog));
+            defects.extend(self.catalog.lint_applications());
         }
         defects.extend(self.goals.bundles.keys().flat_map(|bundle| self.window_notes(bundle)));
         defects.extend(self.restart_note());

@@ -162,8 +162,6 @@ pub const COMMIT_NOTES_BYTES_MAX: usize = 128 * 1024;
 pub const PUSH_COMMITS_MAX: usize = 100;
 /// The time for finding the bundles that those commits touch, by which the head's deployment is delayed.
 pub const PUSH_COMPARE_SECS_MAX: u64 = 5;
-/// The names of ImagePolicies in one command of a publish, whose other content takes up to half of a log entry.
-pub const ENTRY_IMAGE_POLICIES_BYTES_MAX: usize = 8 * 1024;
 pub const EVENT_SEARCH_BYTES_MAX: usize = 256;
 
 /// Marked lines in the status of one policy. The others are only counted.
@@ -224,8 +222,6 @@ pub const BACKFILL_CLUSTERS_MIN: usize = 256;
 pub const BACKFILL_BATCHES_MAX: usize = 10;
 /// The pause after such a commit could not be fetched or rendered.
 pub const BACKFILL_RETRY_SECS: u64 = 30;
-/// The pause after it had nothing for a cluster, which may since have got a value that only this commit needs.
-pub const BACKFILL_REPEAT_SECS: u64 = 600;
 /// Initial backoff after a transient rendering failure; doubles each time.
 pub const RENDER_RETRY_SECS_MIN: u64 = 10;
 /// Maximum backoff after a transient rendering failure.

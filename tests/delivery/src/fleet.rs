@@ -6,7 +6,7 @@
 mod git;
 mod operator;
 
-use hub_delivery::{Circumstances, GuardWindow};
+use hub_delivery::{Circumstances, Delivery, GuardWindow, Library};
 use hub_desired::source::window::{Gate, gate};
 use hub_releases::facts::{Cluster, Clusters};
 
@@ -54,6 +54,14 @@ impl Fleet {
     #[must_use]
     pub fn log(&self) -> &Log {
         &self.log
+    }
+
+    /// Makes any decision, and plans.
+    pub fn write_facts<T>(&mut self, decide: impl FnOnce(&mut Delivery, Library<'_>, &Circumstances) -> T) -> T {
+        let now = self.circumstances();
+        let result = self.log.write(|delivery, library| decide(delivery, library, &now));
+        self.run(0);
+        result
     }
 
     /// One word for each cluster, in the order of joining. `None` becomes `-`.
@@ -167,8 +175,13 @@ impl Fleet {
             online.insert(number);
             if self.unsynced.remove(number) {
                 has_unknown_bundle |= site.recounts().iter().any(|own| self.log.state().named(&own.bundle).is_none());
-                let generation = self.log.generations.get(&number).copied().unwrap_or(0) + 1;
-                self.log.write(|delivery, library| delivery.resync(library, number, generation, site.recounts()));
+                self.log.write(|delivery, library| {
+                    let is_stored = |variant: &_| library.variant(variant).is_some();
+                    let store = |kind, body| library.add(kind, body);
+                    let (held, gone) = delivery.compare_recounts(number, site.recounts().to_vec(), is_stored, store);
+                    delivery.resync(number, &held, &gone);
+                    delivery.finish_resync(number);
+                });
             }
             for report in site.take_reports() {
                 self.log.write(|delivery, _| delivery.report(number, &report));
@@ -200,7 +213,7 @@ impl Fleet {
 
     fn circumstances(&self) -> Circumstances {
         let root = self.git.repository.head(ROOT_SOURCE).expect("nothing has been pushed");
-        let managed = Clusters::from_iter(self.cluster_facts().iter().map(|cluster| cluster.number));
+        let managed = Clusters::from_iter(self.cluster_facts().iter().map(|cluster| cluster.number)) - &self.holds.observing;
         let in_window = managed.iter().filter(|number| {
             let windows = &root.catalog.clusters[&self.members[*number as usize].name].spec.maintenance;
             !windows.is_empty() && gate(windows, self.unix_millis()) == Gate::Open
@@ -213,6 +226,7 @@ impl Fleet {
             in_window: in_window.collect(),
             managed,
             online: self.online.clone(),
+            connected: self.online.clone(),
             generations: self.log.generations.iter().map(|(cluster, generation)| (*cluster, *generation)).collect(),
             permitted_policies: git::permitted_policies(&root.catalog),
             ..self.holds.clone()

@@ -55,7 +55,7 @@ impl Log {
         }
         self.leader = next;
         self.length += 1;
-        self.bodies.0.extend(self.cache.take_made());
+        self.bodies.0.extend(self.cache.take_made().into_iter().map(|(digest, (_, body))| (digest, body)));
         self.cache.retain(&self.bodies.collect_garbage(self.replica.referenced()));
         result
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hub_delivery::{Delivery, Desired, NewBodies, SourceGoals};
 use hub_desired::desired::backfill::{EarlierCommit, Heads, Progress};
 use hub_desired::desired::{
     self, BundleGoals, ClusterFacts, Goals, Inputs, RenderFailure, RenderInput, Renderings, SharedDeclarations,
@@ -34,6 +35,17 @@ pub struct Commit {
 }
 
 impl Commit {
+    /// The goals as a publish takes them. Their bodies are in the repository.
+    #[must_use]
+    pub fn reduce(&self, delivery: &Delivery, goals: Goals, is_edited: impl Fn(&str) -> bool) -> SourceGoals {
+        let goals = goals.map(|name, own| {
+            let mut desired = Desired::new(delivery, &self.catalog, name, own, &mut NewBodies::new());
+            desired.inputs.is_edited = is_edited(name);
+            desired
+        });
+        SourceGoals::new(goals, &self.catalog)
+    }
+
     /// This commit and its ancestors, newest first.
     pub fn history(&self) -> impl Iterator<Item = &Self> {
         std::iter::successors(Some(self), |commit| commit.parent.as_deref())

@@ -26,14 +26,11 @@ pub fn source(name: &str, may: &str) -> String {
     declaration("Source", &format!("name: {name}"), &spec)
 }
 
-/// A bundle in the namespace `shop`. It targets all clusters unless `spec` has targets. An `application`
-/// must come first in `spec`, and becomes a label.
+/// A bundle in the namespace `shop`. It targets all clusters unless `spec` has targets.
 #[must_use]
 pub fn bundle(name: &str, spec: &str) -> String {
     let targets = if spec.contains("targets:") { "" } else { "targets: [{selector: {}}], " };
-    let (labels, spec) =
-        if spec.starts_with("application:") { spec.split_once(',').unwrap_or((spec, "")) } else { ("", spec) };
-    declaration("Bundle", &format!("name: {name}, labels: {{{labels}}}"), &format!("namespace: shop, {targets}{spec}"))
+    declaration("Bundle", &format!("name: {name}"), &format!("namespace: shop, {targets}{spec}"))
 }
 
 #[must_use]

@@ -162,3 +162,23 @@ fn a_removed_cluster_loses_or_orphans_its_objects() {
     fleet.forget_cluster("a").forget_cluster("b").image("web", "2").push().settle();
     assert_eq!(fleet.tags("web"), "2 - 1");
 }
+
+#[test]
+fn a_comment_and_then_a_join_make_no_release() {
+    let mut fleet = web_with_rest("", APPROVAL);
+    fleet.write("web/web.yaml", format!("# a comment\n{}", yaml::deployment("web", "1"))).push();
+    fleet.cluster("new", "ring: rest").push().settle();
+    assert_eq!(fleet.tags("web"), "1 1 1 1");
+    assert_eq!(fleet.log().state().records.values().map(|record| record.releases.len()).sum::<usize>(), 1);
+}
+
+#[test]
+fn an_edit_that_concerns_only_a_later_cluster_becomes_a_release_when_it_joins() {
+    let mut fleet = three_clusters("");
+    let targets = |rings: &str| format!("targets: [{{selector: {{matchExpressions: [{{key: ring, operator: In, values: [{rings}]}}]}}}}]");
+    fleet.bundle("web", &targets("canary, rest")).image("web", "1").push().settle();
+    fleet.policy("default", &two_waves("", APPROVAL)).bundle("web", &targets("canary, rest, lab")).push();
+    fleet.cluster("new", "ring: lab").push().settle();
+    assert_eq!(fleet.tags("web"), "1 1 1 -");
+    assert_eq!(fleet.approve("web").settle().tags("web"), "1 1 1 1");
+}

@@ -183,3 +183,13 @@ fn removing_an_added_object_reverts_its_release() {
     assert!(fleet.refusal("web", &Verb::Approve { commit, wave: None }).is_some());
     assert_eq!(fleet.settle().values("flag"), "- - -");
 }
+
+#[test]
+fn the_first_of_several_waves_soaks_for_a_minute_unless_it_says_otherwise() {
+    for (soak, after_50_secs) in [("", "2 1 1"), ("soak: 0s", "2 2 2")] {
+        let mut fleet = web("");
+        fleet.policy("default", &format!("waves: [{{take: 1, {soak}}}, {{}}]")).image("web", "2").push().run(50);
+        assert_eq!(fleet.tags("web"), after_50_secs);
+        assert_eq!(fleet.run(60).tags("web"), "2 2 2");
+    }
+}

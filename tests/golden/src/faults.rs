@@ -63,7 +63,8 @@ impl SimulatedFleet {
             held: Vec::new(),
             gone: Vec::new(),
             is_last: true,
-            returned: None,
+            lost: Default::default(),
+            suspensions: Default::default(),
         }));
         Ok(())
     }

@@ -1,26 +1,22 @@
-//! A simulated fleet that applies the commits of a case and prints its status. It uses the hub's real planner and
-//! guard. Spokes report success unless the case scripts another report.
+//! A simulated fleet that applies the commits of a case and prints its status. It uses the hub's real release
+//! engine. Spokes report success unless the case scripts another report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 
-use anyhow::{Context, ensure};
-use hub_core::leader::proposals::ProposalQueue;
-use hub_core::planner::facts::InMemoryFacts;
-use hub_core::planner::guard::{self, Facts};
-use hub_core::planner::{self, Maintenance, PlannerInputs};
+use anyhow::ensure;
+use hub_core::inputs::{self, Maintenance, PlannerInputs};
+use hub_core::leader::proposals::{Facts, ProposalQueue};
 use hub_core::publish;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, OperatorAction, OperatorRequest, Token};
-use hub_desired::desired::ClusterFacts;
+use hub_delivery::facts::Status;
+use hub_delivery::{Bodies, Cache, Library};
 use hub_desired::goal::Pair;
-use hub_desired::removals::Identities;
-use hub_desired::source::catalog::Guard;
 use hub_render::worktree::{SOURCE, Worktree};
 use hub_views::status::{self, BundleView, Connection, Defect, StatusSource};
 use proto_model::ansible::Backend;
-use proto_model::variant::Dependency;
 use proto_model::{Digest, Health, ObjectProblem, ProblemReason, Report, Sync};
 
 use crate::case::{Commit, ScriptedReport};
@@ -54,7 +50,7 @@ pub(crate) type PairReport = (Option<Pair>, ScriptedReport);
 /// A replica's unreplicated state.
 #[derive(Default)]
 pub(crate) struct ReplicaState {
-    facts: InMemoryFacts,
+    pub(crate) bodies: BTreeMap<Digest, Arc<[u8]>>,
     pub(crate) silent: BTreeSet<String>,
     /// Clusters whose spokes reject updates, with the reason.
     pub(crate) refused: BTreeMap<String, String>,
@@ -64,19 +60,16 @@ pub(crate) struct ReplicaState {
     pub(crate) scripted: BTreeMap<(String, String), Vec<PairReport>>,
     pub(crate) planner_inputs: PlannerInputs,
     reports: BTreeMap<(String, String), Arc<Report>>,
-    defects: BTreeMap<Digest, BTreeMap<String, Defect>>,
+    pub(crate) defects: BTreeMap<Digest, BTreeMap<String, Defect>>,
+}
+
+impl Bodies for ReplicaState {
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.bodies.get(digest).cloned()
+    }
 }
 
 impl Facts for ReplicaState {
-    fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        self.facts.identities(pair)
-    }
-    fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
-        self.facts.depends_on(variant)
-    }
-    fn backend(&self, variant: &Digest) -> Option<Backend> {
-        self.facts.backend(variant)
-    }
     fn last_report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
         self.report(cluster, bundle)
     }
@@ -137,8 +130,7 @@ impl SimulatedFleet {
         }
     }
 
-    /// Publishes a commit, runs the fleet until it settles, and appends its status. Fails if the planner makes an
-    /// invalid move.
+    /// Publishes a commit, runs the fleet until it settles, and appends its status.
     pub(crate) fn follow(
         &mut self,
         id: &str,
@@ -165,15 +157,13 @@ impl SimulatedFleet {
             self.proposals.push(Command::Enrol { cluster, token: "token".into(), key });
         }
         self.run()?;
-        self.connect_host_spokes()?;
-        self.maintenance = Arc::new(planner::maintenance(&self.fleet, [tree.catalog()]));
-        let head = self.head(id, tree)?;
+        self.connect_spokes()?;
+        self.maintenance = Arc::new(inputs::maintenance(&self.fleet, [tree.catalog()]));
+        let goals = self.goals(tree)?;
         if self.has_rollouts {
-            self.script_reports(commit, &head);
+            self.script_reports(commit, &goals);
         }
-        for command in publish::publish(&self.fleet, &head) {
-            self.proposals.push(command);
-        }
+        let found = self.publish(id, tree, goals)?;
         self.settle()?;
         for bundle in &commit.approved {
             self.approve(bundle)?;
@@ -181,6 +171,7 @@ impl SimulatedFleet {
         }
         // Writing to a `String` cannot fail.
         let _ = print::defects(tree, out);
+        found.iter().for_each(|defect| _ = writeln!(out, "hub: {}: {}", defect.file, defect.message));
         if self.has_rollouts {
             return self.steps(&commit.steps, out);
         }
@@ -188,12 +179,9 @@ impl SimulatedFleet {
         Ok(())
     }
 
-    /// In a case with host spokes, tells the hub the backend of every spoke.
-    fn connect_host_spokes(&mut self) -> anyhow::Result<()> {
+    /// Opens a session for each new spoke, which tells the hub its backend.
+    fn connect_spokes(&mut self) -> anyhow::Result<()> {
         let is_host = |name: &String| name.ends_with("-hosts");
-        if !self.fleet.clusters().keys().any(is_host) {
-            return Ok(());
-        }
         for (name, _) in self.fleet.clusters().iter().filter(|(_, known)| known.session == 0) {
             let (cluster, uid) = (name.clone(), name.clone());
             let backend = if is_host(name) { Backend::Ansible } else { Backend::Kubernetes };
@@ -202,72 +190,15 @@ impl SimulatedFleet {
         self.run()
     }
 
-    /// The commit's desired state, with the Fleet's cluster numbers.
-    fn head(&mut self, commit: &str, tree: &Worktree) -> anyhow::Result<publish::Head> {
-        let mut bundles = BTreeMap::new();
-        for (name, goal) in &tree.goals().bundles {
-            // Unless the case is about rollouts, a bundle without a policy updates all clusters at once.
-            let policy = Some(&goal.policy).filter(|policy| self.has_rollouts || !policy.has_built_in_waves()).cloned();
-            let (path, guard) = (goal.path.clone(), goal.guard.clone());
-            let site_dependencies = goal.site_dependencies.clone();
-            let mut desired = publish::DesiredBundle {
-                scope: None,
-                path,
-                guard,
-                policy,
-                goal: Vec::new(),
-                site_dependencies,
-                depends_on: goal.depends_on.clone(),
-                keeps_stuck_pods: goal.keeps_stuck_pods,
-                overrides: goal.overrides.clone(),
-                stage: goal.stage.clone(),
-                replaces: goal.replaces.clone(),
-            };
-            for (content, numbers) in &goal.pairs {
-                let rendered = tree.rendered(name, &content.variant);
-                let meta = rendered.with_context(|| format!("{name} is not rendered"))?.meta.clone();
-                self.replica.facts.add_variant(content.variant, meta);
-                let pair = Pair { variant: content.variant, variables: content.variables.digest() };
-                self.replica.facts.add_variables(pair.variables, Arc::clone(&content.variables));
-                let members = tree.clusters().iter().filter(|cluster| numbers.contains(cluster.number));
-                let known = members.filter_map(|cluster| self.fleet.clusters().get(&cluster.name));
-                desired.goal.push((pair, known.map(|known| known.number).collect()));
-            }
-            bundles.insert(name.clone(), desired);
-        }
-        let defects = Digest::of(commit.as_bytes());
-        let held: BTreeMap<String, Defect> = tree
-            .goals()
-            .held
-            .iter()
-            .map(|(name, reason)| {
-                (name.clone(), Defect { message: reason.clone(), reason: None, since_unix_millis: Some(NOW) })
-            })
-            .collect();
-        let names = held.keys().chain(tree.goals().awaited.keys()).cloned().collect();
-        self.replica.defects.insert(defects, held);
-        let numbered = |cluster: &ClusterFacts| {
-            Some(ClusterFacts { number: self.fleet.clusters().get(&cluster.name)?.number, ..cluster.clone() })
-        };
-        let clusters: Vec<_> = tree.clusters().iter().filter_map(numbered).collect();
-        Ok(publish::Head {
-            source: SOURCE.into(),
-            commit: commit.into(),
-            catalog: defects,
-            defects,
-            bundles,
-            held: names,
-            unchanged: Default::default(),
-            gap: tree.goals().gap(tree.catalog(), &clusters),
-        })
-    }
-
     /// Applies all pending proposals.
-    fn run(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn run(&mut self) -> anyhow::Result<()> {
         self.update_planner_inputs();
-        while let Some(next) = self.proposals.next(&self.fleet, &self.replica, &Guard::default(), self.now()) {
-            ensure!(next.invalid_moves.is_empty(), "invalid moves: {:?}", next.invalid_moves);
+        while let Some(next) = self.proposals.next(&self.fleet, &self.replica, self.now()) {
+            self.replica.bodies.extend(next.bodies.into_iter().map(|(digest, (_, body))| (digest, body)));
             self.fleet.apply(&next.entry)?;
+            if self.proposals.is_empty() {
+                self.serve_backfills();
+            }
         }
         Ok(())
     }
@@ -294,9 +225,9 @@ impl SimulatedFleet {
             if !is_served || self.replica.silent.contains(cluster) || self.replica.refused.contains_key(cluster) {
                 continue;
             }
-            for (name, bundle) in self.fleet.bundles() {
-                let assigned = self.fleet.assigned(bundle, known.number);
-                if assigned.is_none() && !bundle.assignments.removing().contains(known.number) {
+            for (name, entries) in self.fleet.bundles().flat_map(|(_, bundle)| &bundle.entries) {
+                let assigned = entries.pair(known.number);
+                if assigned.is_none() && !entries.has(known.number, Status::Removing) {
                     continue;
                 }
                 let key = (cluster.clone(), name.clone());
@@ -311,8 +242,10 @@ impl SimulatedFleet {
     }
 
     pub(crate) fn approve(&mut self, bundle: &str) -> anyhow::Result<()> {
-        let known = self.fleet.bundles().get(bundle).with_context(|| format!("no bundle {bundle}"))?;
-        let shown = guard::held_digest(&guard::held(&self.fleet, known));
+        ensure!(self.fleet.bundle(bundle).is_some(), "no bundle {bundle}");
+        let library = Library { bodies: &self.replica, cache: &Cache::default() };
+        let now = self.proposals.inputs().circumstances(&self.fleet);
+        let shown = hub_delivery::held_digest(&self.fleet.delivery().held_deletions(library, &now, bundle));
         self.operate(OperatorAction::ApproveDeletions { bundle: bundle.into(), shown })
     }
 
@@ -323,6 +256,7 @@ impl SimulatedFleet {
         ensure!(
             self.proposals.push_request(OperatorRequest {
                 groups: Vec::new(),
+                answer: None,
                 request,
                 actor: "ann".into(),
                 reason: "meant".into(),

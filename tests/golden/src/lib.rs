@@ -43,6 +43,7 @@ pub mod example;
 mod faults;
 mod fleet;
 mod print;
+mod publish;
 mod steps;
 
 pub use case::{Case, Commit, ScriptedReport};

@@ -4,13 +4,13 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
-use hub_core::planner::Connectivity;
-use hub_core::planner::rollout::WaveState;
-use hub_core::publish::Head;
+use hub_core::inputs::Connectivity;
 use hub_core::state::Refused;
 use hub_core::state::command::{OperatorAction, RolloutAction};
+use hub_delivery::SourceGoals;
+use hub_delivery::facts::journal::Ending;
 use hub_desired::source::catalog::DurationSpec;
-use hub_views::status::{self, BundleView, RolloutView, WaveView};
+use hub_views::status::{self, BundleView, RolloutView, WaveState, WaveView};
 
 use crate::case::{Commit, ScriptedReport};
 use crate::fleet::{NOW, SimulatedFleet};
@@ -23,11 +23,10 @@ impl SimulatedFleet {
     }
 
     /// Scripts the reports that spokes will send for this commit's content.
-    pub(crate) fn script_reports(&mut self, commit: &Commit, head: &Head) {
+    pub(crate) fn script_reports(&mut self, commit: &Commit, goals: &SourceGoals) {
         for ((cluster, bundle), text) in &commit.reports {
             let Some(known) = self.fleet.clusters().get(cluster) else { continue };
-            let goal = head.bundles.get(bundle).into_iter().flat_map(|desired| &desired.goal);
-            let pair = goal.into_iter().find(|(_, clusters)| clusters.contains(known.number)).map(|(pair, _)| *pair);
+            let pair = goals.bundles.get(bundle).and_then(|desired| desired.wanted.get(known.number));
             self.replica.scripted.entry((cluster.clone(), bundle.clone())).or_default().push((pair, text.clone()));
         }
     }
@@ -83,8 +82,8 @@ impl SimulatedFleet {
                 let ((cluster, bundle), text) =
                     ScriptedReport::parse(rest).context("expected CLUSTER BUNDLE SYNC HEALTH MESSAGE")?;
                 let known = self.fleet.clusters().get(&cluster).with_context(|| format!("no cluster {cluster}"))?;
-                let entry = self.fleet.bundles().get(&bundle).with_context(|| format!("no bundle {bundle}"))?;
-                let pair = self.fleet.assigned(entry, known.number);
+                let entry = self.fleet.bundle(&bundle).with_context(|| format!("no bundle {bundle}"))?;
+                let pair = entry.running(known.number).and_then(|(_, entries)| entries.pair(known.number));
                 self.replica.scripted.entry((cluster, bundle)).or_default().push((pair, text));
             }
             "healthy" => {
@@ -114,21 +113,13 @@ impl SimulatedFleet {
 
     fn rollout_command(&mut self, text: &str, rest: &str) -> anyhow::Result<()> {
         let (name, argument) = rest.split_once(' ').unwrap_or((rest, ""));
-        let bundle = self.fleet.bundles().get(name).with_context(|| format!("no bundle {name:?}"))?;
+        ensure!(self.fleet.bundle(name).is_some(), "no bundle {name:?}");
         let action = match text {
-            "approve" if !argument.is_empty() => RolloutAction::Approve {
-                wave: argument.parse::<u32>()?.checked_sub(1).context("waves are numbered from 1")?,
-            },
-            "approve" => {
-                let views = status::rollouts(&self.fleet, &self.replica, &[name.to_owned()]);
-                let mut waves = views.iter().flat_map(|view| &view.waves);
-                RolloutAction::Approve {
-                    wave: waves
-                        .find(|wave| wave.state == WaveState::Approval)
-                        .context("no wave is waiting for approval")?
-                        .wave,
-                }
+            "approve" if !argument.is_empty() => {
+                let wave = argument.parse::<u32>()?.checked_sub(1).context("waves are numbered from 1")?;
+                RolloutAction::Approve { commit: None, wave: Some(wave) }
             }
+            "approve" => RolloutAction::Approve { commit: None, wave: None },
             "pause" => RolloutAction::Pause,
             "resume" => RolloutAction::Resume,
             "retry" => {
@@ -139,39 +130,30 @@ impl SimulatedFleet {
             "supersede" => RolloutAction::Supersede,
             "expedite" => RolloutAction::Expedite,
             "unpin" => RolloutAction::Unpin,
-            "rollback" => {
-                let release = bundle.past.releases().iter().rev().find(|release| release.commit == argument);
-                RolloutAction::RollBack { to: release.with_context(|| format!("no release of {argument}"))?.release }
-            }
+            "rollback" => RolloutAction::RollBack { to: Some(argument.to_owned()) },
             _ => bail!("unknown step"),
         };
-        let goal = self.fleet.action_digest(bundle, &action);
-        self.operate(OperatorAction::Rollout { bundle: name.to_owned(), goal, action })
+        self.operate(OperatorAction::Rollout { bundle: name.to_owned(), goal: None, action })
     }
 
     /// Prints a bundle's past rollouts, newest first.
     fn history(&self, bundle: &str, out: &mut String) -> anyhow::Result<()> {
-        let found = status::rollouts(&self.fleet, &self.replica, &[bundle.to_owned()]);
-        let past = &found.first().with_context(|| format!("{bundle} has no rollout"))?.history;
-        for entry in past.iter().rev() {
-            let (direction, minutes) =
-                (if entry.is_rollback { "back" } else { "forward" }, |at: u64| at.saturating_sub(NOW) / MINUTE_MILLIS);
-            write!(
-                out,
-                "rollout {} {direction}: {}, moved {}, ended after {}m",
-                entry.number,
-                status::final_state_name(&entry.state),
-                entry.moved,
-                minutes(entry.ended_unix_millis)
-            )?;
+        let home = self.fleet.bundle(bundle).and_then(|known| known.spec.home).context("no such bundle")?;
+        let minutes = |at: u64| at.saturating_sub(NOW) / MINUTE_MILLIS;
+        for entry in self.fleet.delivery().records[&home.app].rollouts_of(home.stage).rev() {
+            let Some(ending) = &entry.ending else { continue };
+            let direction = if entry.is_rollback() { "back" } else { "forward" };
+            let (ending, ended) = (ending_name(ending), minutes(entry.ended_unix_millis));
+            write!(out, "rollout {} {direction}: {ending}, moved {}, ended after {ended}m", entry.number, entry.moved)?;
             for wave in &entry.waves {
                 write!(out, "; {} after {}m", wave.title, minutes(wave.began_unix_millis))?;
-                if let Some(by) = &wave.approved {
-                    write!(out, " by {}", by.actor)?;
-                }
+                wave.approvers.iter().try_for_each(|by| write!(out, " by {}", by.name))?;
             }
-            let failed = entry.failed.iter().map(|entry| format!("; {} failed: {}", entry.0, entry.reason()));
-            writeln!(out, "{}", failed.collect::<String>())?;
+            for failed in &entry.failed {
+                let mut names = self.fleet.clusters().iter().filter(|(_, known)| known.number == failed.cluster);
+                write!(out, "; {} failed: {}", names.next().map_or("?", |(name, _)| name), failed.cause)?;
+            }
+            writeln!(out)?;
         }
         Ok(())
     }
@@ -192,10 +174,23 @@ impl SimulatedFleet {
     }
 }
 
+fn ending_name(ending: &Ending) -> &'static str {
+    match ending {
+        Ending::Completed => "done",
+        Ending::Failed { .. } => "failed",
+        Ending::Aborted(_) => "aborted",
+        Ending::RolledBack(_) => "rolled back",
+        Ending::Superseded(_) => "superseded",
+        Ending::Reverted => "reverted",
+        Ending::Withdrawn => "withdrawn",
+        Ending::Interrupted => "interrupted",
+    }
+}
+
 fn rollout(view: &RolloutView) -> Vec<String> {
-    let (number, text) = (view.rollout.number, status::state_name(&view.rollout.state));
+    let (number, text) = (view.number, view.phase.as_str());
     let next = if view.has_queued_goal { "; a newer release is queued" } else { "" };
-    let pinned = if view.pinned.is_some() { "; pinned" } else { "" };
+    let pinned = if view.pinned_by.is_some() { "; pinned" } else { "" };
     let mut lines = vec![format!("{} rollout {number}: {text}{pinned}{next}", view.bundle)];
     lines.extend(view.waves.iter().map(|entry| format!("{} rollout {number}, {}", view.bundle, wave(entry))));
     lines
@@ -203,11 +198,11 @@ fn rollout(view: &RolloutView) -> Vec<String> {
 
 fn wave(view: &WaveView) -> String {
     let state = match view.state {
-        WaveState::Later => "later",
-        WaveState::Approval => "waiting for approval",
-        WaveState::InProgress => "running",
-        WaveState::Soaking(_) => "soaking",
-        WaveState::Stopped => "stopped",
+        WaveState::Pending => "later",
+        WaveState::AwaitingApproval => "waiting for approval",
+        WaveState::Running => "running",
+        WaveState::Soaking => "soaking",
+        WaveState::Paused | WaveState::Failed | WaveState::Aborted => "stopped",
         WaveState::Done => "done",
     };
     let mut text = format!("{}: {state}, {} of {} healthy", view.title, view.healthy, view.clusters);

@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 
 use hub_desired::desired::*;
-use hub_desired::goal::{Goal, Pair};
+use hub_desired::goal::Goal;
 use hub_desired::source::catalog::Defect;
 use hub_desired::testing::{bundle, catalog, snapshot};
 use proto_model::Digest;
 use serde_json::json;
 
-use super::PerClusterPlan;
-use crate::publish::{self, BundleUpdate, DesiredBundle, Head};
+use super::testing;
+use crate::publish;
 use crate::state::Fleet;
 use crate::state::command::Command;
 
@@ -33,7 +33,7 @@ impl Hub {
             path: String::new(),
             verified: false,
         };
-        assert!(fleet.try_command(&source));
+        fleet = fleet.after(&source).unwrap();
         Self { fleet, renderings: Renderings::default(), requested: Vec::new() }
     }
 
@@ -42,7 +42,7 @@ impl Hub {
         let cluster = |(number, id): (usize, T)| (format!("c{number}"), [("id".to_owned(), id.to_string())].into());
         let declared: BTreeMap<_, _> = ids.into_iter().enumerate().map(cluster).collect();
         while let Some(command) = publish::declare(&self.fleet, "main", &declared) {
-            assert!(self.fleet.try_command(&command));
+            self.fleet = self.fleet.after(&command).unwrap();
         }
         self
     }
@@ -80,38 +80,15 @@ impl Hub {
         };
         self.renderings.done.insert(RenderPlan::of(inputs, |_| true).inputs()[0].digest, rendering());
         let inputs = Inputs { renderings: &self.renderings, ..inputs };
-        let mut plan = PerClusterPlan::new(&self.fleet, inputs);
-        let mut goals = goals_after(inputs, &Default::default(), None, |name, goal| {
-            let pair = |content: PairContent| Pair { variant: content.variant, variables: content.variables.digest() };
-            let pairs = goal.pairs.into_iter().map(|(content, clusters)| (pair(content), clusters)).collect();
-            let desired = DesiredBundle { goal: pairs, policy: Some(goal.policy), ..Default::default() };
-            plan.add(name, &desired, &goal.per_cluster);
-            BundleUpdate::new(plan.fleet(), name, &desired)
-        });
-        let (mut commands, _) = plan.finish(&mut goals);
-        let Head { catalog, defects, unchanged, gap, .. } = Head::<DesiredBundle>::default();
-        let held = goals.held.into_keys().collect();
-        let head = Head {
-            source: "main".into(),
-            commit: "1".into(),
-            catalog,
-            defects,
-            bundles: goals.bundles,
-            held,
-            unchanged,
-            gap,
-        };
-        commands.extend(publish::publish_updates(&self.fleet, head));
-        commands.iter().for_each(|command| assert!(self.fleet.try_command(command)));
-        self.requested = goals.missing;
-        let Some(bundle) = self.fleet.bundles().get("main/b") else { return "held".into() };
-        let word = |cluster: &u32| match self.fleet.delivery().goal_in(bundle.goals.latest_goal(), *cluster) {
+        self.requested = testing::publish(&mut self.fleet, "1", inputs).missing;
+        let Some(bundle) = self.fleet.bundle("main/b") else { return "held".into() };
+        let word = |cluster: u32| match bundle.wanted.get(cluster).map_or(Goal::Remove, Goal::from) {
             Goal::Run(_) => "run",
             Goal::Unchecked { .. } => "unchecked",
             Goal::Withheld { .. } => "refused",
             Goal::Pending { .. } | Goal::Remove => "other",
         };
-        Vec::from_iter(bundle.goals.latest_goal().keys().map(word)).join(" ")
+        Vec::from_iter(bundle.wanted.clusters().iter().map(word)).join(" ")
     }
 }
 
@@ -125,15 +102,13 @@ fn each_set_is_checked_once_before_its_clusters_get_content() {
     assert_eq!(hub.declare(["a", "b", "b", "pilot"]).publish(), "held");
     assert_eq!(hub.requested.len(), 3);
     assert_eq!(hub.check("a").publish(), "run unchecked unchecked unchecked");
-    let revision = |hub: &Hub| hub.fleet.bundles()["main/b"].past.revisions().newest().unwrap().id;
-    let first = revision(&hub);
     assert_eq!(hub.check("pilot").publish(), "run unchecked unchecked refused");
 
     // A new leader knows only the checks that passed.
     hub.renderings.failed.clear();
     assert_eq!(hub.check("b").publish(), "run run run refused");
     assert_eq!(hub.check("pilot").publish(), "run run run refused");
-    assert_eq!(revision(&hub), first);
+    assert_eq!(testing::releases(&hub.fleet), 1);
 
     assert_eq!(hub.declare(["a", "b", "b", "pilot", "new", "a"]).publish(), "run run run refused unchecked run");
     assert_eq!(hub.requested.len(), 1);

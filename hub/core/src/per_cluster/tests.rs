@@ -3,14 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use hub_desired::desired::*;
-use hub_desired::goal::{Pair, pending};
 use hub_desired::testing::{bundle, catalog, snapshot};
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::{Digest, Object};
 use serde_json::json;
 
-use super::PerClusterPlan;
-use crate::publish::{self, BundleUpdate, DesiredBundle, Head};
+use super::testing;
+use crate::publish;
 use crate::state::Fleet;
 use crate::state::command::Command;
 
@@ -20,9 +19,9 @@ const POLICY: &str = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmeta
 fn fleet() -> Fleet {
     let mut fleet = Fleet::new("h");
     let (url, reference, path) = ("/r".into(), "main".into(), String::new());
-    assert!(fleet.try_command(&Command::Source { source: "main".into(), url, reference, path, verified: false }));
+    fleet = fleet.after(&Command::Source { source: "main".into(), url, reference, path, verified: false }).unwrap();
     let declared = ["a", "b", "c"].map(|name| (name.to_owned(), [("name".to_owned(), name.to_owned())].into()));
-    assert!(fleet.try_command(&publish::declare(&fleet, "main", &declared.into()).unwrap()));
+    fleet = fleet.after(&publish::declare(&fleet, "main", &declared.into()).unwrap()).unwrap();
     fleet
 }
 
@@ -35,7 +34,7 @@ fn rendering(input: &RenderInput, content: &str, annotation: &str) -> Rendering 
     }
 }
 
-/// Publishes a template that has been filled for some clusters. Lists the commands, defects and requested clusters.
+/// Publishes a template that has been filled for some clusters. Lists what has changed, the defects and requested clusters.
 fn publish(fleet: &mut Fleet, template: &str, rendered: &[&str]) -> String {
     let declarations = format!("{POLICY}---\n{}", bundle("b", "{path: b, targets: [{selector: {}}]}"));
     let snapshot = snapshot(&[("drover.yaml", &declarations), ("b/x.yaml", "x")]);
@@ -53,34 +52,14 @@ fn publish(fleet: &mut Fleet, template: &str, rendered: &[&str]) -> String {
         );
     }
     let inputs = Inputs { renderings: &renderings, ..inputs };
-    let mut plan = PerClusterPlan::new(fleet, inputs);
-    let mut goals = goals_after(inputs, &Default::default(), None, |name, goal| {
-        for (content, _) in goal.pairs.iter().filter(|(content, _)| content.variant == pending::digest()) {
-            assert_eq!(pending::template(&content.variables), Some(Digest::of(template.as_bytes())));
-        }
-        let pair = |content: PairContent| Pair { variant: content.variant, variables: content.variables.digest() };
-        let pairs = goal.pairs.into_iter().map(|(content, clusters)| (pair(content), clusters)).collect();
-        let desired = DesiredBundle { goal: pairs, policy: Some(goal.policy), ..Default::default() };
-        plan.add(name, &desired, &goal.per_cluster);
-        BundleUpdate::new(plan.fleet(), name, &desired)
+    let before = fleet.clone();
+    let goals = testing::publish(fleet, template, inputs);
+    let [old, new] = [&before, fleet].map(|one| one.bundle("main/b").map(|own| own.wanted.clone()).unwrap_or_default());
+    let mut lines = Vec::from_iter(match new.differences(&old).len() {
+        _ if testing::releases(fleet) > testing::releases(&before) => Some("release".to_owned()),
+        0 => None,
+        filled => Some(format!("fill {filled}")),
     });
-    let (mut commands, _) = plan.finish(&mut goals);
-    let Head { catalog, defects, unchanged, gap, .. } = Head::<DesiredBundle>::default();
-    let (source, commit, bundles, held) =
-        ("main".into(), template.into(), goals.bundles, goals.held.into_keys().collect());
-    commands.extend(publish::publish_updates(
-        fleet,
-        Head { source, commit, catalog, defects, bundles, held, unchanged, gap },
-    ));
-    let mut lines = Vec::new();
-    for command in commands {
-        assert!(fleet.try_command(&command));
-        match command {
-            Command::Fill { pairs, .. } => lines.push(format!("fill {}", pairs.len())),
-            Command::Goal(_) => lines.push("goal".into()),
-            _ => {}
-        }
-    }
     lines.extend(goals.defects.into_iter().map(|defect| defect.message));
     lines.extend(goals.missing.into_iter().map(|input| input.instance.unwrap().cluster));
     lines.join(", ")
@@ -94,9 +73,9 @@ fn held(ready: u8, requested: &str) -> String {
 fn publishes_with_the_first_cluster_and_fills_only_what_was_promised() {
     let fleet = &mut fleet();
     assert_eq!(publish(fleet, "1", &[]), held(0, "c, a, b"));
-    assert_eq!(publish(fleet, "1", &["c"]), "goal, a, b");
+    assert_eq!(publish(fleet, "1", &["c"]), "release, a, b");
     assert_eq!(publish(fleet, "1", &["c", "a"]), "fill 1, b");
-    assert_eq!(publish(fleet, "2", &["b"]), "goal, c, a");
+    assert_eq!(publish(fleet, "2", &["b"]), "release, c, a");
     assert_eq!(publish(fleet, "2", &["a", "b", "c"]), "fill 2");
     // The same template from other files starts no rollout.
     assert_eq!(publish(fleet, "2", &["c"]), held(1, "a, b"));
@@ -107,5 +86,5 @@ fn publishes_with_the_first_cluster_and_fills_only_what_was_promised() {
 fn joined_clusters_are_rendered_first() {
     let fleet = &mut fleet();
     fleet.edit_for_test().clusters.get_mut("b").unwrap().key = Some(Digest::default());
-    assert_eq!(publish(fleet, "1", &["c"]), "goal, b, a");
+    assert_eq!(publish(fleet, "1", &["c"]), "release, b, a");
 }

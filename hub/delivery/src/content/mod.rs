@@ -29,8 +29,8 @@ pub struct Backfill {
     pub bundle: String,
     pub commit: String,
     pub clusters: Clusters,
-    pub(crate) id: BundleId,
-    pub(crate) release: (AppId, Number),
+    pub id: BundleId,
+    pub release: (AppId, Number),
 }
 
 /// The goals of a stage's places, from those of their clusters. As a copy, it shares the variable tables.
@@ -42,18 +42,23 @@ pub(crate) fn at_places(by_cluster: &Pairs, own: &Clusters) -> Pairs {
 }
 
 impl Delivery {
-    /// Answers a request of [`Plan::backfills`](crate::Plan). A cluster without a pair was not targeted by that commit.
-    /// If the commit cannot be rendered, pass a withheld goal.
-    pub fn backfill(&mut self, request: &Backfill, pairs: impl IntoIterator<Item = (Pair, Clusters)>) {
-        let (app, number) = request.release;
+    /// Answers a request of [`Plan::backfills`](crate::Plan), or a part of it. `None` is for clusters that the commit did
+    /// not target. If it cannot be rendered, pass a withheld goal. Then publish the bundle's source again, because its head
+    /// may now turn out to be a change.
+    pub fn backfill<'a>(
+        &mut self,
+        id: BundleId,
+        (app, number): (AppId, Number),
+        pairs: impl IntoIterator<Item = (Option<Pair>, &'a Clusters)>,
+    ) {
         let Some(app) = self.rules.applications.find(app) else { return };
-        let Some((release, bundle)) = app.releases.find(number).zip(self.bundles.get(&request.id)) else { return };
-        let asked = places::within(app.deployments.stage.get(&bundle.spec.stage()), &request.clusters);
-        let mut rendered = Pairs::default();
-        pairs.into_iter().for_each(|(pair, clusters)| rendered.set(&clusters, Some(pair)));
-        let content = release.content;
-        self.bundle_mut(request.id)
-            .edit_goal(content, |goal| goal.copy_by_cluster(&rendered, &goal.without_content(&asked)));
+        let Some((release, bundle)) = app.releases.find(number).zip(self.bundles.get(&id)) else { return };
+        let (content, stage) = (release.content, app.deployments.stage.get(&bundle.spec.stage()).clone());
+        self.bundle_mut(id).edit_goal(content, |goal| {
+            for (pair, clusters) in pairs {
+                goal.set(&goal.without_content(&places::within(&stage, clusters)), pair);
+            }
+        });
     }
 
     /// Fills the gaps of a bundle's releases in these places from Git's head. An edited one must be rendered again.

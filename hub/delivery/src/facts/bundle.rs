@@ -1,5 +1,6 @@
 //! One bundle: its declaration, its goals, and its entries in the clusters.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_desired::desired::OverrideDigest;
@@ -9,7 +10,7 @@ use hub_desired::source::catalog::spec::{DependsOn, RolloutPolicySpec};
 use hub_releases::facts::{AppId, Cluster, Clusters, Column, Commit, ContentId, Union};
 use hub_releases::policy::Stage;
 use imbl::OrdMap;
-use proto_model::Identity;
+use proto_model::{Digest, Identity};
 use serde::{Deserialize, Serialize};
 
 use super::entries::{Entries, Status};
@@ -33,6 +34,8 @@ pub struct Bundle {
     pub approved: Column<ContentId>,
     /// By place: how far the images of a content are pulled.
     pub pulls: Column<(ContentId, Pull)>,
+    /// By place: what the spoke has last said about the images of a content.
+    pub pull_progress: OrdMap<Cluster, (ContentId, proto_model::prepull::Progress)>,
     /// By the hour, and the number of objects that a cluster has lost in it.
     pub deleted: Column<(u64, u64)>,
     /// By the hour in which a cluster has lost all objects.
@@ -56,6 +59,8 @@ pub struct Spec {
     pub is_declared: bool,
     /// Counts the edits of its inputs. Two releases with the same count would give a new cluster the same.
     pub edition: u64,
+    /// Identifies the inputs that come from other sources, if they are known.
+    pub foreign_inputs: Option<Digest>,
     /// The last commit that may have marked an object to be kept, and that the hub has not rendered.
     pub unrendered_keep: Commit,
     /// The same for all stages of a component, so that one stage proves a field for the next.
@@ -70,6 +75,16 @@ pub struct Spec {
     pub depends_on: Vec<DependsOn>,
     pub overrides: Vec<OverrideDigest>,
     pub keeps_stuck_pods: bool,
+    /// Its folder in the source.
+    pub path: String,
+    /// The name and version of its Helm chart; empty if it has none.
+    pub chart: String,
+    /// The chart of each variant for which an override has chosen another one.
+    pub other_charts: BTreeMap<Digest, String>,
+    /// Whether each cluster's late values are checked.
+    pub has_late_checks: bool,
+    /// The hub, and not Git, has changed its content, so the first wave of its stage needs an approval.
+    pub is_rerendered: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -82,6 +97,12 @@ impl Spec {
     #[must_use]
     pub fn source(&self) -> &str {
         self.name.split('/').next().unwrap_or_default()
+    }
+
+    /// The name and version of a variant's chart; `None` if the bundle has no chart.
+    #[must_use]
+    pub fn chart_of(&self, variant: &Digest) -> Option<&String> {
+        self.other_charts.get(variant).or(Some(&self.chart)).filter(|chart| !chart.is_empty())
     }
 
     /// A bundle without a home is in no application, so no rule asks for its stage.

@@ -14,7 +14,8 @@ use proto_model::{Digest, Variables};
 /// Further variants are stored by cluster. A chart that generates values has one for each.
 const SHARED_VARIANTS_MAX: usize = 64;
 
-pub(crate) static NO_VARIABLES: LazyLock<Digest> = LazyLock::new(|| Variables::default().digest());
+/// The digest of the empty table, which no store needs to have.
+pub static NO_VARIABLES: LazyLock<Digest> = LazyLock::new(|| Variables::default().digest());
 
 /// Stands for a release that is older than the cluster, until the hub has rendered its commit for that cluster.
 #[must_use]
@@ -139,6 +140,14 @@ impl Pairs {
     /// The digests of all variants and tables.
     pub fn bodies(&self) -> impl Iterator<Item = &Digest> {
         self.shared.iter().map(|(variant, _)| variant).chain(self.sole.values()).chain(self.tables.values())
+    }
+}
+
+impl FromIterator<(Pair, Clusters)> for Pairs {
+    fn from_iter<T: IntoIterator<Item = (Pair, Clusters)>>(all: T) -> Self {
+        let mut pairs = Self::default();
+        all.into_iter().for_each(|(pair, clusters)| pairs.set(&clusters, Some(pair)));
+        pairs
     }
 }
 

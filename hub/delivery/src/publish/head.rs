@@ -1,31 +1,18 @@
 //! The input and the result of a publish.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use hub_desired::desired::Goals;
 use hub_desired::goal::UnrenderedGap;
-use hub_desired::source::catalog::Catalog;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_desired::source::selector::Index;
+
+use super::desired::SourceGoals;
 
 /// One source at one commit. Names are full.
 #[derive(Clone, Copy)]
 pub struct Head<'a> {
     pub source: &'a str,
     pub commit: &'a str,
-    pub catalog: &'a Catalog,
-    /// Their bodies must be in the library.
-    pub goals: &'a Goals,
+    pub goals: &'a SourceGoals,
     pub gap: Option<&'a UnrenderedGap>,
-    /// The `application` of each bundle that has one.
-    pub applications: &'a BTreeMap<String, String>,
-    /// Whether anything but the clusters has changed a bundle's inputs since it was last in `goals`: its files, its
-    /// declaration, a variable set or the renderer. In doubt, say yes.
-    pub is_edited: &'a dyn Fn(&str) -> bool,
-    /// The bundles for which a commit since the last head, which was not rendered, may have marked an object to be kept.
-    pub unrendered_keeps: &'a BTreeSet<String>,
-    /// The commits that a force-push has taken out of the branch.
-    pub removed_commits: &'a [String],
     /// All clusters that can receive assignments, from whichever source.
     pub labels: &'a Index,
     /// The source's `may.rollouts`.

@@ -1,15 +1,18 @@
 //! Takes a source's new head: its bundles get their goals and applications, and each changed application a release.
 
+mod desired;
 mod head;
 mod labels;
 mod names;
 mod pipelines;
 mod policy;
 mod releases;
+mod rerendering;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use desired::{Desired, Inputs, NewBodies, Origin, SourceGoals, by_digest};
 pub use head::{Defect, Head};
 use hub_desired::source::selector::Index;
 use hub_releases::facts::{AppId, Branch, Commit, Release, places};
@@ -29,6 +32,7 @@ impl Delivery {
     pub fn publish(&mut self, library: Library<'_>, head: Head<'_>) -> Vec<Defect> {
         let before = self.clone();
         let commit = self.accept(head);
+        self.end_rerenderings();
         let (mut defects, unannounced) = Naming { head, commit, library }.update(self);
         let grouped = self.group(head.source);
         defects.extend(grouped.defects);
@@ -69,7 +73,7 @@ impl Delivery {
         let mut source = self.sources.get(head.source).map(|source| (**source).clone()).unwrap_or_default();
         if source.heads.last().is_none_or(|(_, commit)| commit != head.commit) {
             self.counters.commit += 1;
-            source.heads.retain(|(_, commit)| !head.removed_commits.contains(commit));
+            source.heads.retain(|(_, commit)| !head.goals.removed_commits.contains(commit));
             source.heads.push((self.counters.commit, head.commit.to_owned()));
             source.heads.drain(..source.heads.len().saturating_sub(HEADS_KEPT));
         }
@@ -89,7 +93,7 @@ impl Delivery {
             app.releases.iter().map(|release| (release, &self.records[&app.id].releases[&release.number]))
         });
         releases
-            .filter(|(_, notes)| head.removed_commits.contains(&notes.commit))
+            .filter(|(_, notes)| head.goals.removed_commits.contains(&notes.commit))
             .map(|(release, _)| release.commit)
             .collect()
     }
@@ -97,22 +101,22 @@ impl Delivery {
     /// The applications that get no release, because a part of this commit is unknown. One half of a commit must not ship
     /// alone, so that includes those with such a member or dependency, and those that take an object from it.
     fn held(&self, library: Library<'_>, head: Head<'_>, defects: &mut Vec<Defect>) -> BTreeSet<AppId> {
-        let goals = head.goals;
-        let unknown =
-            goals.held.keys().chain(goals.awaited.keys()).map(String::as_str).chain(defects.iter().map(Defect::bundle));
+        let unknown = head.goals.held.keys().map(String::as_str).chain(defects.iter().map(Defect::bundle));
         let unknown = BTreeSet::from_iter(unknown.map(str::to_owned));
-        let mut causes = BTreeMap::new();
-        for name in &unknown {
-            let fellows = head.applications.iter().filter(|(_, own)| head.applications.get(name) == Some(*own));
-            let homes = fellows.map(|(fellow, _)| fellow).chain([name]).filter_map(|name| self.named(name)?.spec.home);
-            causes.extend(homes.map(|home| (home.app, name)));
-        }
         let own = Vec::from_iter(
             self.bundles
                 .values()
                 .map(|bundle| &bundle.spec)
                 .filter(|spec| spec.source() == head.source && spec.is_declared),
         );
+        let mut causes = BTreeMap::new();
+        for name in &unknown {
+            let declared = head.goals.bundles.get(name).map(|desired| &desired.application);
+            let application = declared.or_else(|| head.goals.held.get(name)).and_then(Option::as_ref);
+            let fellows = own.iter().filter(|spec| application.is_some() && spec.application.as_ref() == application);
+            let homes = fellows.copied().chain(self.named(name).map(|bundle| &bundle.spec)).filter_map(|spec| spec.home);
+            causes.extend(homes.map(|home| (home.app, name)));
+        }
         for (name, former) in unknown.iter().filter_map(|name| Some((name, self.named(name)?))) {
             let others =
                 own.iter().filter(|spec| !unknown.contains(&spec.name)).filter_map(|spec| self.named(&spec.name));

@@ -1,16 +1,13 @@
 //! Rule 9: names come from Git's head. Finds the stored bundle for each declared one, and gives it its new goal.
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_desired::desired::BundleGoals;
-use hub_desired::goal::Pair;
-use hub_desired::source::catalog::full_name;
-use hub_desired::source::catalog::spec::DependsOn;
 use hub_releases::facts::{Clusters, Commit, places};
 
+use super::desired::Desired;
 use super::head::{Defect, Head};
+use super::rerendering::is_rerendered;
 use crate::facts::{Bundle, BundleId, Delivery, Pairs};
 use crate::library::Library;
 
@@ -25,14 +22,9 @@ impl Naming<'_> {
     /// Returns the defects, and the bundles that seem to have been renamed without `replaces`.
     pub(super) fn update(&self, delivery: &mut Delivery) -> (Vec<Defect>, BTreeSet<BundleId>) {
         let head = self.head;
-        let is_named = |name: &String| {
-            head.catalog.bundles.contains_key(name)
-                || head.goals.held.contains_key(name)
-                || head.goals.awaited.contains_key(name)
-        };
         let own = delivery.bundles.iter().filter(|(_, bundle)| bundle.spec.source() == head.source);
         let mut gone = BTreeMap::from_iter(
-            own.filter(|(_, bundle)| !is_named(&bundle.spec.name)).map(|(id, bundle)| (*id, Arc::clone(bundle))),
+            own.filter(|(_, bundle)| !head.goals.lists(&bundle.spec.name)).map(|(id, bundle)| (*id, Arc::clone(bundle))),
         );
         for former in head.goals.bundles.values().flat_map(|goals| &goals.replaces) {
             gone.retain(|_, bundle| bundle.spec.name != *former);
@@ -40,7 +32,7 @@ impl Naming<'_> {
         let (mut defects, mut unannounced, mut ids) = (Vec::new(), BTreeSet::new(), Vec::new());
         for (name, goals) in &head.goals.bundles {
             match self.identify(delivery, name, goals, &gone) {
-                Ok(id) => ids.push((id, name, goals)),
+                Ok(id) => ids.push((id, goals)),
                 Err(defect) => {
                     if let Defect::Renamed { former, .. } = &defect {
                         unannounced.insert(delivery.names[former]);
@@ -49,19 +41,19 @@ impl Naming<'_> {
                 }
             }
         }
-        for (id, name, goals) in ids {
-            self.declare(delivery, id, name, goals);
+        for (id, goals) in ids {
+            self.declare(delivery, id, goals);
         }
         let own = delivery.bundles.iter().filter(|(_, bundle)| bundle.spec.source() == head.source);
         let departed = own.filter(|(id, bundle)| {
-            bundle.spec.is_declared && !is_named(&bundle.spec.name) && !unannounced.contains(id)
+            bundle.spec.is_declared && !head.goals.lists(&bundle.spec.name) && !unannounced.contains(id)
         });
         for id in Vec::from_iter(departed.map(|(id, _)| *id)) {
             let bundle = delivery.bundle_mut(id);
             bundle.wanted = Pairs::default();
             bundle.edit_spec(|spec| (spec.is_declared, spec.edition) = (false, spec.edition + 1));
         }
-        for id in head.unrendered_keeps.iter().filter_map(|name| delivery.names.get(name).copied()).collect::<Vec<_>>()
+        for id in head.goals.unrendered_keeps.iter().filter_map(|name| delivery.names.get(name).copied()).collect::<Vec<_>>()
         {
             delivery.bundle_mut(id).edit_spec(|spec| spec.unrendered_keep = self.commit);
         }
@@ -72,7 +64,7 @@ impl Naming<'_> {
         &self,
         delivery: &mut Delivery,
         name: &str,
-        goals: &BundleGoals,
+        goals: &Desired,
         gone: &BTreeMap<BundleId, Arc<Bundle>>,
     ) -> Result<BundleId, Defect> {
         let current =
@@ -93,39 +85,42 @@ impl Naming<'_> {
             return Ok(id);
         }
         // What takes over from a bundle whose removal has begun is a new bundle.
-        let wanted = LazyCell::new(|| with_goals(Pairs::default(), goals));
         match gone
             .values()
-            .find(|former| former.spec.is_declared && share_objects(self.library, &former.wanted, &wanted))
+            .find(|former| former.spec.is_declared && share_objects(self.library, &former.wanted, &goals.wanted))
         {
             Some(former) => Err(Defect::Renamed { bundle: name.into(), former: former.spec.name.clone() }),
             None => Ok(known.unwrap_or_else(|| delivery.add_bundle(name))),
         }
     }
 
-    fn declare(&self, delivery: &mut Delivery, id: BundleId, name: &str, goals: &BundleGoals) {
-        let Some(item) = self.head.catalog.bundles.get(name) else { return };
-        let full = |other: &String| full_name(self.head.source, other);
-        let upstream = item.spec.promoted_from.as_ref().map(full);
+    fn declare(&self, delivery: &mut Delivery, id: BundleId, desired: &Desired) {
         // A stage whose upstream is defective from its first commit on must not pass for a first stage.
+        let upstream = desired.promoted_from.as_ref();
         let promoted_from =
-            upstream.map(|name| delivery.names.get(&name).copied().unwrap_or_else(|| delivery.add_bundle(&name)));
-        let depends_on = item.spec.depends_on.iter().map(|own| DependsOn { bundle: full(&own.bundle), ..own.clone() });
+            upstream.map(|name| delivery.names.get(name).copied().unwrap_or_else(|| delivery.add_bundle(name)));
         let bundle = delivery.bundle_mut(id);
+        let is_rerendered = is_rerendered(bundle, desired);
         bundle.edit_spec(|spec| {
-            spec.edition += u64::from((self.head.is_edited)(name) || !spec.is_declared);
+            let has_foreign_edit = spec.foreign_inputs.is_some() && spec.foreign_inputs != desired.inputs.foreign;
+            spec.edition += u64::from(desired.inputs.is_edited || has_foreign_edit || !spec.is_declared);
+            spec.foreign_inputs = desired.inputs.foreign;
             spec.is_declared = true;
-            spec.application = self.head.applications.get(name).cloned();
+            spec.is_rerendered = is_rerendered;
             spec.promoted_from = promoted_from;
-            spec.policy_name = item.spec.rollout.clone().unwrap_or_else(|| "default".into());
-            spec.policy = Arc::clone(&goals.policy);
-            spec.guard = goals.guard.clone();
-            spec.depends_on = depends_on.collect();
-            spec.overrides = goals.overrides.clone();
-            spec.keeps_stuck_pods = goals.keeps_stuck_pods;
+            spec.application.clone_from(&desired.application);
+            spec.policy_name.clone_from(&desired.policy_name);
+            spec.policy = Arc::clone(&desired.policy);
+            spec.guard = desired.guard.clone();
+            spec.depends_on.clone_from(&desired.depends_on);
+            spec.overrides.clone_from(&desired.overrides);
+            spec.keeps_stuck_pods = desired.keeps_stuck_pods;
+            spec.path.clone_from(&desired.path);
+            spec.chart.clone_from(&desired.chart);
+            spec.other_charts.clone_from(&desired.other_charts);
+            spec.has_late_checks = desired.has_late_checks;
         });
-        let before = bundle.wanted.clone();
-        bundle.wanted = with_goals(before.clone(), goals);
+        let before = std::mem::replace(&mut bundle.wanted, desired.wanted.clone());
         let changed = bundle.wanted.differences(&before);
         self.follow_goal(delivery, id, &changed);
     }
@@ -146,14 +141,6 @@ impl Naming<'_> {
             }
         }
     }
-}
-
-fn with_goals(mut wanted: Pairs, goals: &BundleGoals) -> Pairs {
-    wanted.set(&(goals.scope.clone().unwrap_or_else(|| wanted.clusters()) - goals.clusters()), None);
-    for (content, clusters) in &goals.pairs {
-        wanted.set(clusters, Some(Pair { variant: content.variant, variables: content.variables.digest() }));
-    }
-    wanted
 }
 
 /// Whether two bundles give a cluster the same object. One cluster stands for all that have the same two variants.

@@ -150,6 +150,7 @@ impl Delivery {
             bundle.goals.clear();
             bundle.approved = Default::default();
             bundle.pulls = Default::default();
+            bundle.pull_progress.clear();
             bundle.edit_spec(|spec| spec.home = None);
             if !bundle.spec.is_declared && bundle.entries.is_empty() {
                 self.remove_bundle(id);

@@ -37,16 +37,17 @@ impl Delivery {
         };
         let mut order = Vec::from_iter(stages.iter());
         order.sort_by_key(|(stage, spec)| (!spec.is_declared, depth(stage)));
-        let (waves, groups) = order.into_iter().flat_map(|(_, spec)| self.waves(app, spec, labels)).unzip();
+        let (waves, groups) = order.into_iter().flat_map(|(_, spec)| self.stage_waves(app, spec, labels)).unzip();
         let dependencies = self.dependencies(app);
         (Declaration { name: app.to_string(), waves, upstream, dependencies, watches_all }, groups)
     }
 
-    fn waves(&self, app: AppId, spec: &Spec, labels: &Index) -> Vec<(Wave, WaveGroup)> {
+    fn stage_waves(&self, app: AppId, spec: &Spec, labels: &Index) -> Vec<(Wave, WaveGroup)> {
         let own = self.members(app).map(|(_, bundle)| bundle).filter(|bundle| bundle.spec.stage() == spec.stage());
         let clusters = own.clone().map(|bundle| bundle.wanted.clusters()).union();
         // A first installation can break nothing that runs.
         let skips_soak = spec.policy.has_built_in_waves() && own.clone().all(|bundle| bundle.entries.is_empty());
+        let is_rerendered = own.clone().any(|bundle| bundle.spec.is_rerendered);
         let is_whole =
             |wave: &spec::Wave| wave.selector == Selector::default() && wave.take.is_none() && wave.group_by.is_none();
         let count = spec.policy.waves.len() + usize::from(!spec.policy.waves.last().is_some_and(is_whole));
@@ -60,6 +61,7 @@ impl Delivery {
                 wave.stage = spec.stage();
                 wave.selector = Choice::Labels(selector).encode();
                 wave.approvals *= usize::from(position == 0);
+                wave.approvals = wave.approvals.max(usize::from(is_rerendered && waves.is_empty()));
                 wave.soak_secs = if skips_soak { Some(0) } else { wave.soak_secs };
                 if let Some((sample, keys)) = wave.sample.as_mut().zip(declared.cover.clone()) {
                     sample.cover = Some(Kinds::Cover(keys, self.changed_overrides(app, spec.stage())).encode());
@@ -132,7 +134,7 @@ fn translate(policy: &RolloutPolicySpec, wave: &spec::Wave) -> Wave {
             spec::Approval::Required => 1,
             spec::Approval::People(people) => people.count as usize,
         },
-        soak_secs: Some(wave.soak.secs),
+        soak_secs: wave.soak.map(|soak| soak.secs),
         grace_secs: policy.crash_grace().secs,
         max_concurrent: (wave.max_concurrent != Amount::Percent(100)).then(|| amount(wave.max_concurrent)),
         budget: amount(policy.failure_budget),

@@ -11,7 +11,7 @@ use proto_model::Digest;
 
 use super::head::Head;
 use crate::content::{Renderer, at_places};
-use crate::facts::{BundleId, Delivery, Notes, Pairs};
+use crate::facts::{BundleId, Delivery, Notes, Pairs, unrendered};
 use crate::library::Library;
 
 impl Delivery {
@@ -28,7 +28,7 @@ impl Delivery {
         let is_due = is_due || app.live().last().is_none_or(|newest| self.has_forbidden_policy(id, newest, head));
         let goals = self.next_goals(id, newest.as_deref(), head.labels.all());
         let scope = goals.iter().map(|(_, _, changed)| changed).union();
-        if scope.is_empty() && !is_due {
+        if !is_due && goals.iter().all(|(member, _, changed)| self.awaits_backfill(*member, newest.as_deref(), changed)) {
             return false;
         }
         let known =
@@ -57,6 +57,13 @@ impl Delivery {
             self.rules.applications[id] = app;
         }
         same.is_none()
+    }
+
+    /// Whether the newest release has yet to be rendered for all these places. The head may well give them the same, so only
+    /// a publish after their backfill can tell.
+    fn awaits_backfill(&self, id: BundleId, newest: Option<&Release>, among: &Clusters) -> bool {
+        let goal = newest.and_then(|newest| self.bundles[&id].goals.get(&newest.content));
+        among.iter().all(|place| goal.and_then(|goal| goal.get(place)) == Some(unrendered()))
     }
 
     /// It leaves out the variables that are the same in the content `like`.

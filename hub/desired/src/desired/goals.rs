@@ -280,6 +280,24 @@ impl<B> Goals<B> {
         self.defects.extend(defects.into_iter().map(|defect| defect.with_held_bundle(bundle)));
     }
 
+    /// The same goals in another form.
+    pub fn map<C>(self, mut convert: impl FnMut(&str, B) -> C) -> Goals<C> {
+        let converted = self.bundles.into_iter().map(|(name, goal)| (convert(&name, goal), name));
+        Goals {
+            bundles: converted.map(|(goal, name)| (name, goal)).collect(),
+            held: self.held,
+            rendering: self.rendering,
+            defects: self.defects,
+            partial: self.partial,
+            missing: self.missing,
+            unchanged: self.unchanged,
+            awaited: self.awaited,
+            has_stray_manifests: self.has_stray_manifests,
+            cache: self.cache,
+            amendable: self.amendable,
+        }
+    }
+
     /// The cache for the next computation, provided that the caller keeps the goals now in [`Self::bundles`].
     pub fn take_cache(&mut self) -> GoalCache {
         for name in self.bundles.keys() {

@@ -9,6 +9,7 @@
 mod admission;
 mod amount;
 mod ansible_spec;
+mod applications;
 mod approval_spec;
 mod blank_keys;
 mod content_spec;
@@ -203,6 +204,13 @@ impl Catalog {
     pub fn policy_of(&self, bundle: &Declared<BundleSpec>) -> Option<&Declared<RolloutPolicySpec>> {
         let name = bundle.spec.rollout.as_deref().unwrap_or(DEFAULT_POLICY);
         self.policies.get(&full_name(&bundle.source, name))
+    }
+
+    /// The name of a bundle's policy, which need not exist.
+    #[must_use]
+    pub fn policy_name<'a>(&'a self, spec: &'a BundleSpec) -> &'a str {
+        let offered = self.may.as_ref().and_then(|may| may.policy_for(spec));
+        offered.or(spec.rollout.as_deref()).unwrap_or(DEFAULT_POLICY)
     }
 
     /// Like [`Self::policy_of`], but with `may.rollouts` it is a policy of `root`.

@@ -1,7 +1,7 @@
 //! Adds a canary for each *kind* of cluster that a wave lacks: a value of a label, its absence, or a changed override.
 //!
-//! A kind's canary is its first cluster in the order of `take`. A new cluster can therefore replace the canaries of its own
-//! kinds, and no others. With `{take: 1, cover: [hardware, cloud]}`:
+//! A kind's canary is its cluster that was declared first, so a new cluster replaces
+//! none. With `{take: 1, cover: [hardware, cloud]}`:
 //!
 //! | Cluster, in order | Labels | In the wave |
 //! |---|---|---|
@@ -17,62 +17,37 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::{Candidate, GroupMembers, WaveGroup, WaveIndex, by_wave, wave_label};
+use super::{Candidate, GroupMembers, WaveGroup, by_wave, wave_label};
 use crate::limits::COVER_CLUSTERS_MAX;
-use crate::source::catalog::spec::{RolloutPolicySpec, Wave};
-use crate::source::selector::Selector;
+use crate::source::catalog::spec::RolloutPolicySpec;
+use crate::source::selector::{Index, Selector};
 
 type Labels = BTreeMap<String, String>;
 
-impl WaveIndex {
-    /// The clusters of `available` that complete `taken`.
-    pub(super) fn covering(
-        &self,
-        keys: &[String],
-        overrides: &[Selector],
-        available: &RoaringBitmap,
-        taken: &RoaringBitmap,
-    ) -> RoaringBitmap {
-        let mut kinds = self.kinds(keys, overrides, available);
-        kinds.retain(|members| !members.is_empty() && members.is_disjoint(taken));
-
-        let mut added = RoaringBitmap::new();
-        let mut order = self.order.values();
-        while !kinds.is_empty() && added.len() < COVER_CLUSTERS_MAX as u64 {
-            let lacking = kinds.iter().union();
-            let Some(&next) = order.find(|cluster| lacking.contains(**cluster)) else { break };
-            kinds.retain(|members| !members.contains(next));
-            added.insert(next);
-        }
-        added
+/// The clusters of `available` that complete `taken`.
+pub(super) fn covering(
+    labels: &Index,
+    keys: &[String],
+    overrides: &[Selector],
+    available: &RoaringBitmap,
+    taken: &RoaringBitmap,
+) -> RoaringBitmap {
+    let mut kinds = Vec::from_iter(overrides.iter().map(|selector| labels.select(selector) & available));
+    for key in keys {
+        let values = || labels.values_of(key).map(|(_, members)| members);
+        kinds.extend(values().map(|members| members & available));
+        kinds.push(available - values().union());
     }
+    kinds.retain(|members| members.is_disjoint(taken));
 
-    /// The would-be canary of each kind whose `clusters` are all `absent`. A kind of one cluster has no other to protect.
-    #[must_use]
-    pub fn absent_canaries(
-        &self,
-        wave: &Wave,
-        overrides: &[Selector],
-        clusters: &RoaringBitmap,
-        absent: &RoaringBitmap,
-    ) -> RoaringBitmap {
-        let Some(keys) = &wave.cover else { return RoaringBitmap::new() };
-        let kinds = self.kinds(keys, overrides, &(self.labels.select(&wave.selector) & clusters));
-        let lacking = kinds.iter().filter(|members| members.len() > 1 && members.is_subset(absent));
-        lacking.take(COVER_CLUSTERS_MAX).map(|members| self.first(members, 1)).union()
+    let mut added = RoaringBitmap::new();
+    while added.len() < COVER_CLUSTERS_MAX as u64
+        && let Some(next) = kinds.iter().filter_map(RoaringBitmap::min).min()
+    {
+        kinds.retain(|members| !members.contains(next));
+        added.insert(next);
     }
-
-    /// Those of `clusters` that are of each kind.
-    fn kinds(&self, keys: &[String], overrides: &[Selector], clusters: &RoaringBitmap) -> Vec<RoaringBitmap> {
-        let mut kinds: Vec<RoaringBitmap> =
-            overrides.iter().map(|selector| self.labels.select(selector) & clusters).collect();
-        for key in keys {
-            let values = || self.labels.values_of(key).map(|(_, members)| members);
-            kinds.extend(values().map(|members| members & clusters));
-            kinds.push(clusters - values().union());
-        }
-        kinds
-    }
+    added
 }
 
 /// The names of a cluster's kinds, such as `hardware=arm`.

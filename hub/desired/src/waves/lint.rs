@@ -141,13 +141,12 @@ pub(super) fn listed(names: &[&str]) -> String {
 }
 
 fn rollback_without_soak(policy: &RolloutPolicySpec) -> Option<&'static str> {
-    let applies = policy.on_failure == OnFailure::Rollback && policy.waves.iter().all(|wave| wave.soak.secs == 0);
-    applies.then_some(if policy.is_all_at_once() {
-        "onFailure: rollback has no effect with `waves: [{}]`; give the wave a name and a soak, such as `soak: 5m`"
-    } else {
+    let has_default_soak = policy.waves.len() > 1 && policy.waves.first().is_some_and(|first| first.soak.is_none());
+    let has_soak = has_default_soak || policy.waves.iter().any(|wave| wave.soak_secs() > 0);
+    (policy.on_failure == OnFailure::Rollback && !has_soak).then_some(
         "onFailure: rollback has no soak, so a release that is Healthy for a moment and then crashes is not rolled \
-         back; add one to the first wave, such as `soak: 5m`"
-    })
+         back; add one to the first wave, such as `soak: 5m`",
+    )
 }
 
 #[cfg(test)]
@@ -177,8 +176,9 @@ mod tests {
     #[test]
     fn warns_about_rollback_without_a_soak() {
         let notes = |waves: &str| warnings(&format!(r#"{{"waves": {waves}, "onFailure": "rollback"}}"#)).join("\n");
-        assert!(notes(r#"[{"take": 1}, {}]"#).starts_with("spec.onFailure onFailure: rollback has no soak"));
-        assert!(notes("[{}]").starts_with("spec.onFailure onFailure: rollback has no effect"));
+        assert!(notes(r#"[{"take": 1, "soak": "0s"}, {}]"#).starts_with("spec.onFailure onFailure: rollback has no soak"));
+        assert!(notes("[{}]").starts_with("spec.onFailure onFailure: rollback has no soak"));
+        assert_eq!(notes(r#"[{"take": 1}, {}]"#), "", "the first of several waves soaks by default");
         assert_eq!(notes(r#"[{"take": 1, "soak": "1m"}, {}]"#), "");
     }
 

@@ -80,7 +80,6 @@ mod tests {
     use std::collections::BTreeSet;
     use std::sync::Arc;
 
-    use hub_core::state::Bundle;
     use hub_core::state::command::{Command, Entry};
 
     use super::*;
@@ -110,10 +109,11 @@ mod tests {
     #[test]
     fn joins_share_a_publish_and_other_changes_do_not_wait() {
         let (mut fleet, mut changes, start) = (Fleet::new("h"), ClusterChanges::default(), Instant::now());
-        let pair = hub_desired::goal::Pair { variant: <_>::default(), variables: <_>::default() };
-        let pair = fleet.edit_for_test().pairs.intern(pair);
-        let bundle = Bundle::new().with_goal((0..10_000).map(|cluster| (cluster, pair)).collect());
-        fleet.edit_for_test().bundles.insert("main/web".into(), Arc::new(bundle));
+        let pair = hub_delivery::facts::unrendered();
+        let mut edit = fleet.edit_for_test();
+        let web = edit.delivery.facts.add_bundle("main/web");
+        edit.delivery.facts.bundle_mut(web).wanted.set(&(0..10_000).collect(), Some(pair));
+        drop(edit);
         let at = |millis| start + Duration::from_millis(millis);
 
         add(&mut fleet, "a", "eu");

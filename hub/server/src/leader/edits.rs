@@ -1,52 +1,53 @@
-//! Finds the bundles whose inputs have been edited since their goals were published. Any other bundle can only have been
-//! rendered differently, as after an upgrade of the hub, Helm or Kubernetes, and that fixes no withdrawn release.
+//! Finds the bundles whose inputs have been edited since their goals were published. Any other bundle gives a new cluster
+//! what its last release would, and can only have been rendered differently, as after an upgrade of the hub or Helm.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use hub_core::state::Fleet;
-use hub_desired::desired::ClusterFacts;
-use hub_desired::source::catalog::{Catalog, DefectReason};
+use hub_desired::source::catalog::DefectReason;
+use hub_desired::source::catalog::spec::{BundleSpec, VariableSetSpec};
+use proto_model::Digest;
 
 use super::goals::GoalInputs;
 use crate::storage::commit_notes::{CommitNote, Push, pushed_with};
 use crate::storage::{BodyCache, Defects};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Edited {
-    /// The hub cannot tell which.
-    All,
-    Only(BTreeSet<String>),
+#[derive(Clone, Debug, Default)]
+pub(super) struct Edited {
+    /// By a commit of their source.
+    touched: BTreeSet<String>,
+    /// By commits that the hub could not compare.
+    suspected: BTreeSet<String>,
 }
 
 impl Edited {
     /// `last` is `None` after a restart, or a change of leader.
     pub(super) fn of(fleet: &Fleet, bodies: &BodyCache, now: &GoalInputs, last: Option<&GoalInputs>) -> Self {
-        let Some(accepted) = fleet.sources().get(&now.head.source).and_then(|source| source.head.as_ref()) else {
-            return Self::All;
+        let accepted = fleet.sources().get(&now.head.source).and_then(|source| source.head.as_ref());
+        let declared = &now.head.catalog.bundles;
+        let Some((accepted, pushed)) = accepted.zip(new_commits(fleet, now)) else {
+            return Self { suspected: declared.keys().cloned().collect(), ..Self::default() };
         };
-        let Some(pushed) = new_commits(fleet, now) else { return Self::All };
-        if last.is_some_and(|last| !has_same_values(last, now)) {
-            return Self::All;
-        }
-        let mut edited = match last {
-            Some(last) => last.held_edits.clone(),
-            None => bodies.defects(&accepted.defects).map(|stored| held_edits(fleet, &stored)).unwrap_or_default(),
-        };
-        edited.extend(pushed.iter().flat_map(|note| &note.bundles).cloned());
-        Self::Only(edited)
+        let mut edited = last.map(|last| last.unpublished.clone()).unwrap_or_else(|| Self {
+            touched: bodies.defects(&accepted.defects).map(|stored| held_edits(fleet, &stored)).unwrap_or_default(),
+            ..Self::default()
+        });
+        edited.touched.extend(pushed.iter().flat_map(|note| &note.bundles).cloned());
+        edited
     }
 
     /// Whether a commit is known to have touched the bundle.
     pub(super) fn names(&self, bundle: &str) -> bool {
-        matches!(self, Self::Only(bundles) if bundles.contains(bundle))
+        self.touched.contains(bundle)
     }
 
     pub(super) fn contains(&self, bundle: &str) -> bool {
-        match self {
-            Self::All => true,
-            Self::Only(bundles) => bundles.contains(bundle),
-        }
+        self.touched.contains(bundle) || self.suspected.contains(bundle)
+    }
+
+    pub(super) fn retain(&mut self, keep: impl Fn(&String) -> bool) {
+        self.touched.retain(&keep);
+        self.suspected.retain(&keep);
     }
 }
 
@@ -66,35 +67,48 @@ fn commits_since<'a>(push: &'a Push, head: &str, accepted: &str) -> Option<&'a [
     (push.removed.is_empty() && commits.iter().all(|note| note.is_contiguous)).then_some(commits)
 }
 
-/// Whether the values that come from outside the source are the same. Its own commits name the bundles that they touch.
-fn has_same_values(last: &GoalInputs, now: &GoalInputs) -> bool {
-    let is_same_catalog = |(old, new): (&Arc<Catalog>, &Arc<Catalog>)| {
-        Arc::ptr_eq(old, new)
-            || Arc::ptr_eq(new, &now.head.catalog)
-            || old.clusters == new.clusters
-                && old.variable_sets == new.variable_sets
-                && old.health_checks == new.health_checks
-    };
-    // The root's comes first. The others may not all have been read yet.
-    let compared = if last.all.len() == now.all.len() { now.all.len() } else { 1 };
-    let is_same_cluster = |new: &ClusterFacts| {
-        let old =
-            last.clusters.binary_search_by(|old| old.name.cmp(&new.name)).ok().and_then(|at| last.clusters.get(at));
-        old.is_none_or(|old| old.variables == new.variables)
-    };
-    last.all.iter().zip(&now.all).take(compared).all(is_same_catalog) && now.clusters.iter().all(is_same_cluster)
+/// The declarations of other sources that can change a bundle's content. No commit of its own source names them.
+pub(super) struct ForeignInputs<'a> {
+    health_checks: Vec<Digest>,
+    variable_sets: Vec<(&'a VariableSetSpec, Digest)>,
 }
 
-/// The bundles that the accepted head holds, although a commit has touched them since their goal last changed.
+impl<'a> ForeignInputs<'a> {
+    pub(super) fn of(now: &'a GoalInputs) -> Self {
+        let checks = now.all.iter().flat_map(|catalog| &catalog.health_checks);
+        let sets = now.all.iter().flat_map(|catalog| &catalog.variable_sets);
+        let (checks, sets) =
+            (checks.filter(|item| item.source != now.head.source), sets.filter(|item| item.source != now.head.source));
+        Self {
+            health_checks: checks.map(|item| digest(&item.spec)).collect(),
+            variable_sets: sets.map(|item| (&item.spec, digest(&item.spec))).collect(),
+        }
+    }
+
+    pub(super) fn digest_for(&self, bundle: &BundleSpec) -> Digest {
+        let is_used = |set: &VariableSetSpec| {
+            let mut names = set.variables.keys().chain(&set.from_cluster).chain(&set.from_secret);
+            names.any(|name| bundle.variables.contains_key(name))
+        };
+        let sets = self.variable_sets.iter().filter(|(set, _)| is_used(set)).map(|(_, digest)| digest);
+        Digest::of_parts(self.health_checks.iter().chain(sets).map(|digest| &digest.0[..]))
+    }
+}
+
+fn digest(spec: &impl serde::Serialize) -> Digest {
+    // Serializing plain data to memory cannot fail.
+    Digest::of(&serde_json::to_vec(spec).unwrap_or_default())
+}
+
+/// The bundles that the accepted head holds, although a commit has touched them since their last release.
 fn held_edits(fleet: &Fleet, stored: &Defects) -> BTreeSet<String> {
     let last_push = stored.commits.first().map(|head| pushed_with(&stored.commits, &head.id)).unwrap_or_default();
     let mut edited = BTreeSet::new();
     for defect in &stored.defects {
         let Some(name) = &defect.bundle else { continue };
-        let last_change = fleet
-            .bundles()
-            .get(name)
-            .and_then(|bundle| bundle.past.changes().last_commit().or(bundle.past.last_commit()));
+        let home = fleet.bundle(name).and_then(|bundle| bundle.spec.home);
+        let newest = home.and_then(|home| fleet.delivery().records.get(&home.app)?.releases.values().next_back());
+        let last_change = newest.map(|notes| notes.commit.as_str());
         // A restart can make any bundle render again, so earlier commits say nothing about the cause.
         let commits = if defect.reason == Some(DefectReason::Rendering) { last_push } else { &stored.commits };
         if commits.iter().take_while(|note| Some(&*note.id) != last_change).any(|note| note.bundles.contains(name)) {

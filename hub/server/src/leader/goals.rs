@@ -1,28 +1,33 @@
-//! Computes the log commands that give a source's bundles their goals. It blocks, so the publisher runs it beside the
-//! leader's loop.
+//! Computes a source's goals, and the commands that publish them. It blocks, so the publisher runs it beside the leader's
+//! loop.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_core::decisions::publish::{DefectsBody, Publication};
 use hub_core::per_cluster::PerClusterPlan;
-use hub_core::publish::{self, BundleUpdate, DesiredBundle, Head};
-use hub_core::state::command::Command;
+use hub_core::publish::{self, Findings};
+use hub_core::state::command::{Command, Publish};
 use hub_core::state::{Cluster, Fleet};
+use hub_delivery::facts::Pairs;
+use hub_delivery::{BodyKind, Desired, NewBodies, Origin, SourceGoals};
 use hub_desired::desired::{
     self, BundleGoals, ClusterFacts, GoalCache, Goals, Inputs, RenderInput, SharedDeclarations,
 };
-use hub_desired::goal::Pair;
 use hub_desired::source::catalog::{Catalog, Defect, Guard};
-use hub_store::{Kind, StoreError};
+use hub_desired::source::selector::Index;
+use hub_store::StoreError;
 use proto_model::Digest;
 
 use super::cluster_changes::gets_goals;
-use super::edits::{Edited, new_commits};
+use super::edits::{Edited, ForeignInputs, new_commits};
 use super::inherited::Inherited;
 use super::publisher::PreparedCommit;
+use super::pushes::add_push;
 use crate::limits;
 use crate::runtime::unix_millis;
-use crate::storage::{BodyCache, Defects, commit_notes};
+use crate::storage::commit_notes::{self, CommitNote};
+use crate::storage::{BodyCache, Defects, stored_kind};
 
 /// Keeps a command far below the size limit of an entry.
 pub(super) const RENDERINGS_PER_COMMAND: usize = 400;
@@ -51,14 +56,12 @@ pub(super) struct GoalInputs {
     pub(super) all: Vec<Arc<Catalog>>,
     /// Sorted by name.
     pub(super) clusters: Vec<ClusterFacts>,
-    /// The bundles that were held, so that their goals still lack an edit.
-    pub(super) held_edits: BTreeSet<String>,
+    /// The edits of the bundles that got no new goal.
+    pub(super) unpublished: Edited,
     pub(super) inherited: Inherited,
     /// Whether a bundle is held until it is rendered.
     pub(super) awaits_rendering: bool,
     cache: GoalCache,
-    /// The number of defects, excluding notes.
-    pub(super) error_count: usize,
 }
 
 pub(super) enum Planned {
@@ -66,6 +69,7 @@ pub(super) enum Planned {
     /// `missing` must be rendered before the goals are complete.
     Goals {
         commands: Vec<Command>,
+        publication: Box<Publication>,
         missing: Vec<RenderInput>,
         computed: Arc<GoalInputs>,
     },
@@ -83,85 +87,71 @@ pub(super) fn plan(
     if let Some(command) = publish::declare_catalog(fleet, &head.source, &head.catalog) {
         return Ok(Planned::Declaration(Box::new(command)));
     }
-    // The per-cluster bundle limit needs the goals of all bundles, but only if the fleet has enough bundles to exceed
-    // it.
-    let is_below_limit = bundle_count(fleet, &head.catalog) <= limits::BUNDLES_PER_CLUSTER_MAX;
     let mut computed = GoalInputs::new(fleet, head, all);
-    let edited = Edited::of(fleet, bodies, &computed, last);
-    let mut inherited = match inherited {
+    computed.unpublished = Edited::of(fleet, bodies, &computed, last);
+    computed.inherited = match inherited {
         Some(inherited) => inherited.after(new_commits(fleet, &computed).unwrap_or_default()),
-        None => Inherited::at_start(fleet, &computed.head.source, &edited),
+        None => Inherited::at_start(fleet, &computed.head.source, &computed.unpublished),
     };
-    let mut gated = BTreeSet::new();
-    let common = computed.common();
-    let before =
-        last.filter(|_| is_below_limit).map(|last| (last, last.common(), publish::verified(fleet, &last.cache)));
-    let last =
-        before.as_ref().map(|(last, common, cache)| desired::PreviousGoals { inputs: last.inputs(common), cache });
     let mut new_bodies = NewBodies::new();
-    let mut per_cluster = PerClusterPlan::new(fleet, computed.inputs(&common));
-    let reduce = |name: &str, mut goal: BundleGoals| {
-        let chart = computed.head.wanted.recipes.get(name).and_then(|recipe| recipe.chart());
-        let reads_edit = goal.reads_from.iter().any(|dependency| edited.names(dependency));
-        let (clusters, mut desired) = (std::mem::take(&mut goal.per_cluster), by_digest(goal, &mut new_bodies));
-        per_cluster.add(name, &desired, &clusters);
-        if inherited.contains(name) && !reads_edit && desired.require_approval_if_changed(per_cluster.fleet(), name) {
-            gated.insert(name.to_owned());
-        }
-        BundleUpdate::new(per_cluster.fleet(), name, &desired)
-            .with_chart(chart)
-            .with_other_charts(computed.other_charts(per_cluster.fleet(), name, &desired))
-            .with_late_checks(clusters.has_late_checks)
-            .with_edit(fleet, edited.contains(name) || reads_edit)
+    let mut goals = computed.goals(fleet, guard, last, &mut new_bodies);
+    let head = Arc::clone(&computed.head);
+    computed.unpublished.retain(|name| head.catalog.bundles.contains_key(name) && !goals.bundles.contains_key(name));
+    computed.inherited.settle(&goals);
+    computed.cache = goals.take_cache();
+    computed.awaits_rendering = !goals.rendering.is_empty();
+
+    let missing = std::mem::take(&mut goals.missing);
+    let (defects, notes) = defects_body(fleet, &head, std::mem::take(&mut goals.defects), bodies);
+    let body = defects(&Findings::default());
+    let mut publish = Publish {
+        source: head.source.clone(),
+        commit: head.commit.clone(),
+        catalog: head.catalog_digest,
+        defects: Digest::of(&body),
+        gap: goals.gap(&head.catalog, &computed.clusters),
+        ..Publish::default()
     };
-    let mut goals = desired::goals_after(computed.inputs(&common), guard, last, reduce);
-    let (fills, _) = per_cluster.finish(&mut goals);
-    let (missing, awaits_rendering) = (std::mem::take(&mut goals.missing), !goals.rendering.is_empty());
-    if !is_below_limit {
-        hold_crowded(fleet, &computed.head.catalog, &mut goals);
-    }
-    let held_edits = goals.held.keys().filter(|name| edited.contains(name)).cloned().collect();
-    goals.defects.extend(inherited.settle(fleet, &computed.head.catalog, &goals, &gated));
-    let cache = goals.take_cache();
-    let (defects, error_count) = all_defects(fleet, &computed.head, std::mem::take(&mut goals.defects), bodies);
-    let wanted = store(&computed, goals, &defects, new_bodies, bodies).map_err(|error| error.to_string())?;
-    let mut commands = rendered(fleet, &computed.head);
-    commands.extend(fills);
-    commands.extend(publish::live_fields::commands(fleet, &computed.head.source, &computed.head.catalog));
-    commands.extend(publish::publish_updates(fleet, wanted));
-    if let Some(Command::Publish(publish)) = commands.last_mut() {
-        publish::add_removed_commits(publish, fleet, &computed.head.push.removed);
-    }
-    drop(common);
-    computed.inherited = inherited;
-    computed.held_edits = held_edits;
-    (computed.cache, computed.error_count, computed.awaits_rendering) = (cache, error_count, awaits_rendering);
-    Ok(Planned::Goals { commands, missing, computed: Arc::new(computed) })
+    new_bodies.insert(publish.defects, (BodyKind::Defects, body));
+    store_bodies(bodies, &new_bodies).map_err(|error| error.to_string())?;
+    let labels: Index = computed.clusters.iter().map(|cluster| (cluster.number, &cluster.labels)).collect();
+    let goals = SourceGoals::new(goals, &head.catalog);
+    let mut publication = Publication { goals, labels: Some(Arc::new(labels)), defects: Some(defects) };
+    add_push((&mut publish, &mut publication), fleet, &head, &notes);
+
+    let mut commands = rendered(fleet, &head);
+    commands.extend(publish::live_fields::commands(fleet, &head.source, &head.catalog));
+    commands.push(Command::Publish(publish));
+    Ok(Planned::Goals { commands, publication: Box::new(publication), missing, computed: Arc::new(computed) })
 }
 
-/// Adds the commit's defects to those of its goals. Also returns the number of errors.
-fn all_defects(fleet: &Fleet, head: &PreparedCommit, mut defects: Vec<Defect>, bodies: &BodyCache) -> (Defects, usize) {
+/// Adds the commit's defects to those of its goals. Also returns the notes of the commits that are stored with them.
+fn defects_body(
+    fleet: &Fleet,
+    head: &PreparedCommit,
+    mut defects: Vec<Defect>,
+    bodies: &BodyCache,
+) -> (DefectsBody, Vec<CommitNote>) {
     let known = fleet.sources().get(&head.source).and_then(|source| source.head.as_ref());
-    let before = known.and_then(|known| bodies.defects(&known.defects));
+    let mut before = known.and_then(|known| bodies.defects(&known.defects)).unwrap_or_default();
     defects.extend(head.defects.iter().cloned());
-    defects.sort();
-    defects.dedup();
-    let error_count = defects.iter().filter(|defect| !defect.note).count();
-    let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(head.notes.clone());
-    let before = before.unwrap_or_default();
-    let commits = commit_notes::retained(fleet, &head.source, &head.push, before.commits);
-    let earlier = publish::earlier_heads(fleet, &head.source, &head.commit, &before.defects, before.earlier);
-    (Defects { commits, earlier, ..defects }, error_count)
+    let commits = commit_notes::retained(fleet, &head.source, &head.push, std::mem::take(&mut before.commits));
+    let earlier = std::mem::take(&mut before.earlier);
+    let earlier = publish::earlier_heads(fleet, &head.source, &head.commit, &before.defects, earlier);
+    let rest = Defects { commits: commits.clone(), earlier, ..Defects::default() }.with_notes(head.notes.clone());
+    let (catalog, now) = (Arc::clone(&head.catalog), unix_millis());
+    let encode = move |findings: &Findings| {
+        let all = [defects.clone(), findings.describe(&catalog, &defects)].concat();
+        let Defects { defects, more, since, .. } = Defects::of(all, Some(&before), now);
+        // Serializing to memory cannot fail, and an empty body would be rejected on decoding.
+        serde_json::to_vec(&Defects { defects, more, since, ..rest.clone() }).unwrap_or_default()
+    };
+    (Arc::new(encode), commits)
 }
 
 /// The number of bundles that are in the fleet or in the catalog.
 fn bundle_count(fleet: &Fleet, catalog: &Catalog) -> usize {
-    let mut known = fleet.bundles().keys().peekable();
-    let is_new = |name: &&String| {
-        while known.next_if(|other| *other < *name).is_some() {}
-        known.next_if_eq(name).is_none()
-    };
-    fleet.bundles().len() + catalog.bundles.keys().filter(is_new).count()
+    fleet.delivery().bundles.len() + catalog.bundles.keys().filter(|name| fleet.bundle(name).is_none()).count()
 }
 
 impl GoalInputs {
@@ -172,19 +162,66 @@ impl GoalInputs {
             head,
             all,
             clusters,
-            held_edits: BTreeSet::new(),
+            unpublished: Edited::default(),
             inherited: Inherited::default(),
             awaits_rendering: false,
             cache: GoalCache::default(),
-            error_count: 0,
         }
     }
 
+    fn goals(&self, fleet: &Fleet, guard: &Guard, last: Option<&Self>, new_bodies: &mut NewBodies) -> Goals<Desired> {
+        let catalog = &self.head.catalog;
+        // The limit on a cluster's bundles needs the goals of all of them, but only if the fleet has enough to exceed it.
+        let is_below_limit = bundle_count(fleet, catalog) <= limits::BUNDLES_PER_CLUSTER_MAX;
+        let common = self.common();
+        let before =
+            last.filter(|_| is_below_limit).map(|last| (last, last.common(), publish::verified(fleet, &last.cache)));
+        let last =
+            before.as_ref().map(|(last, common, cache)| desired::PreviousGoals { inputs: last.inputs(common), cache });
+        let mut per_cluster = PerClusterPlan::new(fleet, self.inputs(&common));
+        let foreign = ForeignInputs::of(self);
+        let reduce = |name: &str, mut goal: BundleGoals| {
+            let (inputs, clusters) = (self.edits_of(name, &goal), std::mem::take(&mut goal.per_cluster));
+            let mut desired = Desired::new(fleet.delivery(), catalog, name, goal, new_bodies);
+            let chart = self.head.wanted.recipes.get(name).and_then(|recipe| recipe.chart());
+            desired.inputs = inputs;
+            desired.inputs.foreign = catalog.bundles.get(name).map(|item| foreign.digest_for(&item.spec));
+            desired.has_late_checks = clusters.has_late_checks;
+            desired.chart = chart.unwrap_or_default().to_owned();
+            desired.other_charts = self.other_charts(name, &desired.wanted);
+            per_cluster.add(name, &desired, &clusters);
+            desired
+        };
+        let mut goals = desired::goals_after(self.inputs(&common), guard, last, reduce);
+        per_cluster.finish(&mut goals);
+        if !is_below_limit {
+            hold_crowded(fleet, catalog, &mut goals);
+        }
+        goals
+    }
+
+    fn edits_of(&self, name: &str, goal: &BundleGoals) -> hub_delivery::Inputs {
+        let edited = &self.unpublished;
+        let origin = if goal.reads_from.iter().any(|dependency| edited.names(dependency)) {
+            Origin::Commit
+        } else if self.inherited.contains(name) {
+            Origin::Inherited
+        } else if edited.names(name) {
+            Origin::Commit
+        } else {
+            Origin::Untouched
+        };
+        let reads_edit = goal.reads_from.iter().any(|dependency| edited.contains(dependency));
+        hub_delivery::Inputs { is_edited: edited.contains(name) || reads_edit, foreign: None, origin }
+    }
+
     /// The charts that overrides have chosen for a bundle's variants.
-    fn other_charts(&self, fleet: &Fleet, name: &str, desired: &DesiredBundle) -> BTreeMap<Digest, String> {
+    fn other_charts(&self, name: &str, wanted: &Pairs) -> BTreeMap<Digest, String> {
         let recipe = self.head.wanted.recipes.get(name).filter(|recipe| recipe.has_chart_overrides());
         let Some((recipe, declared)) = recipe.zip(self.head.catalog.bundles.get(name)) else { return BTreeMap::new() };
-        let examples: BTreeMap<Digest, u32> = desired.pairs(fleet, name).map(|(at, pair)| (pair.variant, at)).collect();
+        let clusters = wanted.clusters();
+        let examples = wanted.variants(&clusters).filter_map(|(variant, own)| Some((variant, own.min()?)));
+        let examples = BTreeMap::from_iter(examples);
         let variants: BTreeMap<u32, Digest> = examples.into_iter().map(|(variant, at)| (at, variant)).collect();
         let charts = self
             .clusters
@@ -207,8 +244,8 @@ impl GoalInputs {
 }
 
 /// Holds bundles that would put a cluster over its bundle limit.
-fn hold_crowded(fleet: &Fleet, catalog: &Catalog, goals: &mut Goals<BundleUpdate>) {
-    for name in publish::over_bundle_limit(fleet, goals, BundleUpdate::clusters) {
+fn hold_crowded(fleet: &Fleet, catalog: &Catalog, goals: &mut Goals<Desired>) {
+    for name in publish::over_bundle_limit(fleet, goals) {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
         let message = format!("a selected cluster would run more than {max} bundles; select fewer clusters");
         if let Some(item) = catalog.bundles.get(&name) {
@@ -232,58 +269,7 @@ fn rendered(fleet: &Fleet, prepared: &PreparedCommit) -> Vec<Command> {
     unrecorded.chunks(RENDERINGS_PER_COMMAND).map(|chunk| Command::Rendered { renderings: chunk.to_vec() }).collect()
 }
 
-/// Bodies to store. Bundles usually share a cluster's table of variables, which is then here once.
-pub(crate) type NewBodies = BTreeMap<Digest, (Kind, Vec<u8>)>;
-
-/// Replaces the contents of a goal with their digests, and adds the bodies to `new_bodies`.
-pub(crate) fn by_digest(goal: BundleGoals, new_bodies: &mut NewBodies) -> DesiredBundle {
-    new_bodies.extend(goal.checked.iter().map(|(digest, one)| (*digest, (Kind::Variant, one.variant.encode()))));
-    let pairs = goal.pairs.into_iter().map(|(content, clusters)| {
-        let table = content.variables.encode();
-        let variables = Digest::of(&table);
-        new_bodies.entry(variables).or_insert((Kind::Variables, table));
-        (Pair { variant: content.variant, variables }, clusters)
-    });
-    DesiredBundle {
-        path: goal.path,
-        guard: goal.guard,
-        policy: Some(goal.policy),
-        goal: pairs.collect(),
-        scope: goal.scope,
-        site_dependencies: goal.site_dependencies,
-        depends_on: goal.depends_on,
-        keeps_stuck_pods: goal.keeps_stuck_pods,
-        overrides: goal.overrides,
-        stage: goal.stage,
-        replaces: goal.replaces,
-    }
-}
-
-/// Stores the bodies that the goals reference, and returns the head to publish.
-fn store(
-    computed: &GoalInputs,
-    goals: Goals<BundleUpdate>,
-    defects: &Defects,
-    mut new_bodies: NewBodies,
-    bodies: &BodyCache,
-) -> Result<Head<BundleUpdate>, StoreError> {
-    let prepared = &computed.head;
-    let gap = goals.gap(&prepared.catalog, &computed.clusters);
-    // Serializing to memory cannot fail, and an empty body would be rejected on decoding.
-    let defects = serde_json::to_vec(defects).unwrap_or_default();
-    let defects_digest = Digest::of(&defects);
-    new_bodies.insert(defects_digest, (Kind::Catalog, defects));
-    let put: Vec<_> = new_bodies.iter().map(|(digest, (kind, body))| (*digest, *kind, body.as_slice())).collect();
-    bodies.put(&put)?;
-    Ok(Head {
-        source: prepared.source.clone(),
-        commit: prepared.commit.clone(),
-        catalog: prepared.catalog_digest,
-        defects: defects_digest,
-        bundles: goals.bundles,
-        // Unchanged bundles keep their goals, like held ones.
-        held: goals.held.into_keys().chain(goals.unchanged.clone()).chain(goals.awaited.into_keys()).collect(),
-        unchanged: goals.unchanged,
-        gap,
-    })
+/// The bodies are durable on return.
+pub(crate) fn store_bodies(bodies: &BodyCache, new: &NewBodies) -> Result<(), StoreError> {
+    bodies.put(&Vec::from_iter(new.iter().map(|(digest, (own, body))| (*digest, stored_kind(*own), body.as_slice()))))
 }

@@ -4,10 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::publish;
 use hub_core::state::Fleet;
 use hub_desired::desired::Goals;
-use hub_desired::source::catalog::{Catalog, Defect};
 
 use super::edits::Edited;
 use crate::storage::commit_notes::CommitNote;
@@ -23,9 +21,8 @@ impl Inherited {
     /// For the first computation of a source by this leader. If it cannot tell what the commits have touched, as after a
     /// force-push or a move of the source, it inherits every bundle.
     pub(super) fn at_start(fleet: &Fleet, source: &str, edited: &Edited) -> Self {
-        let prefix = format!("{source}/");
-        let own = fleet.bundles().keys().filter(|name| name.starts_with(&prefix));
-        Self { bundles: own.filter(|name| !edited.names(name)).cloned().collect(), ..Self::default() }
+        let own = fleet.bundles().filter(|(name, bundle)| bundle.spec.source() == source && !edited.names(name));
+        Self { bundles: own.map(|(name, _)| name.to_owned()).collect(), ..Self::default() }
     }
 
     pub(super) fn after(&self, commits: &[CommitNote]) -> Self {
@@ -38,29 +35,9 @@ impl Inherited {
         self.bundles.contains(bundle)
     }
 
-    /// Keeps the bundles that are held or still wait, and returns a note for each that waits. `gated` are those of the
-    /// computed goals that need an approval.
-    pub(super) fn settle<B>(
-        &mut self,
-        fleet: &Fleet,
-        catalog: &Catalog,
-        goals: &Goals<B>,
-        gated: &BTreeSet<String>,
-    ) -> Vec<Defect> {
-        let is_waiting = |name: &String| match goals.unchanged.contains(name) {
-            true => fleet.bundles().get(name).is_some_and(|bundle| publish::is_unfinished(bundle)),
-            false => gated.contains(name) && goals.bundles.contains_key(name),
-        };
-        self.bundles.retain(|name| goals.held.contains_key(name) || is_waiting(name));
-        let is_defective = |name: &&String| goals.held.contains_key(*name) && !goals.rendering.contains(*name);
-        self.defective = self.bundles.iter().filter(is_defective).cloned().collect();
-        let note = |name: &String| {
-            let message = format!(
-                "this hub renders {name} differently than the previous one, perhaps without any change in Git, so \
-                 its rollout needs an approval; review it with `drover rollout diff {name}`"
-            );
-            Some(catalog.bundles.get(name)?.defect("", message).as_note())
-        };
-        self.bundles.iter().filter(|name| is_waiting(name)).filter_map(note).collect()
+    /// Keeps the bundles that are held. This process has rendered the others.
+    pub(super) fn settle<B>(&mut self, goals: &Goals<B>) {
+        self.bundles.retain(|name| goals.held.contains_key(name));
+        self.defective = self.bundles.iter().filter(|name| !goals.rendering.contains(*name)).cloned().collect();
     }
 }

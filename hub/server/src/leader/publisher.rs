@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hub_core::decisions::publish::Publication;
 use hub_core::leader::freezes;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry};
+use hub_delivery::facts::BundleId;
 use hub_desired::desired::{self, RenderInput, Renderings, Tools};
 use hub_desired::source::catalog::{Catalog, Defect, DefectReason, Guard};
 use proto_model::Digest;
@@ -64,6 +66,9 @@ pub(crate) struct RenderRequest {
     pub(crate) inputs: Arc<Vec<RenderInput>>,
 }
 
+/// The commands to propose, and the goals of the `Publish` among them.
+pub(super) type Proposal = (Vec<Command>, Option<Publication>);
+
 /// The computation of one source's commands. It also replicates bodies, so only the end of the term may cancel it.
 struct Planning {
     /// `None` once the source is forgotten.
@@ -92,6 +97,10 @@ pub(super) struct Publisher {
     /// Whether stored freezes may be gone from it.
     has_old_freezes: bool,
     clusters: ClusterChanges,
+    /// The last bundle that [`Self::follow_bundles`] has seen.
+    newest_bundle: BundleId,
+    /// The bundles that have had a backfill since then.
+    backfilled: BTreeSet<BundleId>,
     planning: Option<Planning>,
     /// The source whose commands are in flight, and how many remain.
     in_flight: Option<(String, usize)>,
@@ -127,6 +136,8 @@ impl Publisher {
             has_new_freezes: false,
             has_old_freezes: false,
             clusters: ClusterChanges::default(),
+            newest_bundle: 0,
+            backfilled: BTreeSet::new(),
             planning: None,
             in_flight: None,
             pending: None,
@@ -181,13 +192,13 @@ impl Publisher {
     }
 
     /// The next commands to propose, if any.
-    pub(super) fn next(&mut self, state: &FleetState) -> Result<Option<Vec<Command>>, String> {
+    pub(super) fn next(&mut self, state: &FleetState) -> Result<Option<Proposal>, String> {
         if self.in_flight.is_some() {
             return Ok(None);
         }
         if let Some(commands) = self.binding_changes(state.fleet()).or_else(|| self.new_freezes(state.fleet())) {
             self.in_flight = Some((ROOT_SOURCE.into(), commands.len()));
-            return Ok(Some(commands));
+            return Ok(Some((commands, None)));
         }
         if let Some(planning) = &mut self.planning {
             let finished = planning.result.take().or_else(|| planning.task.try_join_next().map(Result::flatten));
@@ -202,6 +213,7 @@ impl Publisher {
         if self.clusters.take_due(state.fleet(), Instant::now()) {
             self.dirty.extend(self.heads.keys().cloned());
         }
+        self.follow_bundles(state.fleet());
         while let Some(source) = self.take_ready() {
             self.planning = self.start_planning(source, state);
             if self.planning.is_some() {
@@ -210,7 +222,7 @@ impl Publisher {
         }
         let removals = self.removed_freezes(state.fleet());
         self.in_flight = removals.as_ref().map(|commands| (ROOT_SOURCE.into(), commands.len()));
-        Ok(removals)
+        Ok(removals.map(|commands| (commands, None)))
     }
 
     /// The time until [`Self::next`] has work even if nothing else happens.
@@ -225,6 +237,17 @@ impl Publisher {
             Some(planning) => planning.result = planning.task.join_next().await.map(Result::flatten),
             None => std::future::pending().await,
         }
+    }
+
+    /// A bundle that a spoke has brought to a restored hub is in no application until its source is published. And
+    /// only a publish after a backfill shows whether the head is a change for those clusters.
+    fn follow_bundles(&mut self, fleet: &Fleet) {
+        let delivery = fleet.delivery();
+        let new = delivery.bundles.range(self.newest_bundle + 1..).map(|(_, bundle)| bundle);
+        let found = new.filter(|bundle| bundle.spec.home.is_none() && !bundle.entries.is_empty());
+        let backfilled = std::mem::take(&mut self.backfilled).into_iter().filter_map(|id| delivery.bundles.get(&id));
+        self.dirty.extend(found.chain(backfilled).map(|bundle| bundle.spec.source().to_owned()));
+        self.newest_bundle = delivery.counters.bundle;
     }
 
     /// Role bindings and `may.rollouts` go first, so that nothing else in a commit can delay the removal of one.
@@ -285,30 +308,27 @@ impl Publisher {
     }
 
     /// The source becomes dirty again if clusters must be declared first.
-    fn commands_of(&mut self, source: String, planned: Result<Planned, String>, fleet: &Fleet) -> Option<Vec<Command>> {
+    fn commands_of(&mut self, source: String, planned: Result<Planned, String>, fleet: &Fleet) -> Option<Proposal> {
         match planned {
             Ok(Planned::Declaration(command)) => {
                 // Goals follow once the clusters have their numbers.
                 self.dirty.extend([source.clone()]);
                 self.in_flight = Some((source, 1));
-                Some(vec![*command])
+                Some((vec![*command], None))
             }
-            Ok(Planned::Goals { mut commands, missing, computed }) => {
+            Ok(Planned::Goals { mut commands, publication, missing, computed }) => {
                 let _publish = debug_span!("publish", %source, commit = %computed.head.commit).entered();
-                debug!(defects = computed.error_count, unrendered = missing.len(), "computed the goals");
-                self.metrics.defects(&source, computed.error_count);
-                let request = RenderRequest { commit: computed.head.commit.clone(), inputs: Arc::new(missing) };
+                debug!(unrendered = missing.len(), "computed the goals");
+                let commit = computed.head.commit.clone();
+                let request = RenderRequest { commit: commit.clone(), inputs: Arc::new(missing) };
                 self.request_renderings(&source, request);
                 self.pending = Some((source.clone(), computed));
                 commands.extend(self.collect(fleet));
-                if commands.is_empty() {
-                    self.took_effect(&source);
-                    self.published(&source);
-                    return None;
+                if self.last.get(&source).is_none_or(|last| last.head.commit != commit) {
+                    info!(source, commands = commands.len(), "publishing");
                 }
-                info!(source, commands = commands.len(), "publishing");
                 self.in_flight = Some((source, commands.len()));
-                Some(commands)
+                Some((commands, Some(*publication)))
             }
             Err(reason) => {
                 self.failed(&source, &reason);
@@ -319,9 +339,18 @@ impl Publisher {
 
     /// Records the result of a proposed entry.
     pub(super) fn settled(&mut self, entry: &Entry, error: Option<&CommandError>) {
+        if error.is_none() {
+            self.backfilled.extend(entry.commands.iter().filter_map(|command| match command {
+                Command::Backfill(backfill) => Some(backfill.bundle),
+                _ => None,
+            }));
+        }
         let own = entry.commands.iter().filter(|command| is_publish_command(command)).count();
         let Some((source, remaining)) = self.in_flight.take() else { return };
         let remaining = remaining.saturating_sub(own);
+        if error.is_none() {
+            self.count_errors(entry);
+        }
         if let Some(error) = error.filter(|_| own > 0) {
             self.dirty.remove(&source);
             self.failed(&source, &error.to_string());
@@ -332,6 +361,20 @@ impl Publisher {
             self.published(&source);
         }
         self.in_flight = (remaining > 0).then_some((source, remaining));
+    }
+
+    /// The release engine adds defects of its own, so only the entry names all of them.
+    fn count_errors(&self, entry: &Entry) {
+        for command in &entry.commands {
+            if let Command::Publish(publish) = command
+                && let Some(stored) = self.bodies.defects(&publish.defects)
+            {
+                let listed = stored.defects.iter().filter(|defect| !defect.note).count();
+                // Notes are left out first, so the rest are errors only if the list has no note.
+                let more = if listed == stored.defects.len() { stored.more } else { 0 };
+                self.metrics.defects(&publish.source, listed.saturating_add(usize::try_from(more).unwrap_or(0)));
+            }
+        }
     }
 
     /// The catalogs of all sources, the root's first.
@@ -407,9 +450,9 @@ fn affects_other_sources(old: &Catalog, new: &Catalog) -> bool {
 }
 
 fn is_publish_command(command: &Command) -> bool {
-    use Command::{Collect, Declare, Goal, Heads, Publish, Rendered};
-    matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Heads(_) | Goal(_) | Publish(_))
+    use Command::{Collect, Declare, Publish, Rendered};
+    matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Publish(_))
         || matches!(command, Command::Freeze(_)) && !command.is_leader_generated()
         || matches!(command, Command::RoleBinding { .. } | Command::PermitPolicies { .. })
-        || matches!(command, Command::LiveFields { .. } | Command::Fill { .. })
+        || matches!(command, Command::LiveFields { .. })
 }

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_core::state::Fleet;
+use hub_delivery::facts::{Bundle, unrendered};
+use hub_desired::goal::Pair;
+use hub_releases::facts::places;
 use hub_desired::desired::{Instance, Purpose, RenderInput};
 use hub_render::{RenderError, Rendered, instantiate};
 use proto_model::{Digest, Object};
@@ -53,22 +56,31 @@ impl LatestVariants {
     pub(super) fn set_previous(&self, input: &mut RenderInput, fleet: &Fleet, bodies: &BodyCache) {
         let Some(instance @ Instance { purpose: Purpose::GeneratedValues, .. }) = &mut input.instance else { return };
         let number = fleet.clusters().get(&instance.cluster).map(|cluster| cluster.number);
-        let bundles =
-            [&input.bundle].into_iter().chain(&input.settings.replaces).filter_map(|name| fleet.bundles().get(name));
-        let pairs = bundles.flat_map(|bundle| {
-            let columns = [bundle.goals.latest_goal(), bundle.goals.wanted().0, bundle.assigned()];
-            let pairs = columns.into_iter().filter_map(move |column| fleet.pair_of(column.get(&number?).copied()));
-            // A withheld goal has taken the place of one that may have values which the running variant lacks.
-            let displaced = number.and_then(|number| fleet.delivery().goal_before_withheld(bundle, number));
-            displaced.into_iter().chain(pairs.filter(|pair| !pair.is_withheld()))
-        });
-        let stored = pairs.filter(|pair| !fleet.lost().contains_key(pair)).map(|pair| pair.variant);
+        let names = [&input.bundle].into_iter().chain(&input.settings.replaces);
+        let pairs = names.filter_map(|name| Some(own_pairs(fleet, fleet.bundle(name)?, number?))).flatten();
+        let stored = pairs.filter(|pair| is_readable(fleet, pair)).map(|pair| pair.variant);
         let latest = self.0.get(&(input.bundle.clone(), instance.cluster.clone())).copied();
         // It may have been garbage collected if it never became a goal.
         let latest = latest.filter(|variant| bodies.store().has(variant).unwrap_or(false));
         instance.previous.splice(..0, latest.into_iter().chain(stored));
         instance.previous.dedup();
     }
+}
+
+/// What Git's head gives the cluster, then the newest release that has content for it, then what it runs. That release
+/// may have values which the other two lack.
+fn own_pairs(fleet: &Fleet, bundle: &Bundle, cluster: u32) -> impl Iterator<Item = Pair> + use<> {
+    let in_release = bundle.spec.home.and_then(|home| {
+        let app = fleet.delivery().rules.applications.find(home.app)?;
+        let place = places::find(app.deployments.stage.get(&home.stage), cluster)?;
+        let mut goals = app.releases.iter().rev().filter_map(|release| bundle.goal(release.content, place));
+        goals.find(|pair| is_readable(fleet, pair))
+    });
+    [bundle.wanted.get(cluster), in_release, bundle.released(cluster)].into_iter().flatten()
+}
+
+fn is_readable(fleet: &Fleet, pair: &Pair) -> bool {
+    !pair.is_withheld() && *pair != unrendered() && !fleet.lost().contains(&pair.variant)
 }
 
 /// Fills a template for one cluster. `generate` runs Helm, for the values that no bundle has in that cluster.
@@ -117,11 +129,11 @@ fn transferred(input: &RenderInput, instance: &Instance, fleet: &Fleet, bodies: 
     let wanted: BTreeSet<_> = generated.filter_map(|object| object.bound(&late, &template.binds).ok()).collect();
 
     let is_sibling = |name: &str| name != input.bundle && name.split('/').next() == input.bundle.split('/').next();
-    let siblings = || fleet.bundles().iter().filter(|(name, _)| is_sibling(name)).map(|(_, bundle)| bundle);
-    let columns = siblings().map(|bundle| bundle.assigned()).chain(siblings().map(|bundle| bundle.goals.latest_goal()));
-    let pairs = columns.filter_map(|column| fleet.pair_of(column.get(&cluster.number).copied()));
+    let siblings = || fleet.bundles().filter(|(name, _)| is_sibling(name)).map(|(_, bundle)| bundle);
+    let running = siblings().filter_map(|bundle| bundle.released(cluster.number));
+    let pairs = running.chain(siblings().filter_map(|bundle| bundle.wanted.get(cluster.number)));
     let mut found = Vec::new();
-    for pair in pairs.filter(|pair| !pair.is_withheld() && !fleet.lost().contains_key(pair)) {
+    for pair in pairs.filter(|pair| is_readable(fleet, pair)) {
         let meta = bodies.meta(&pair.variant)?;
         let table = if meta.binds_identities() { bodies.variables(&pair.variables)? } else { Arc::default() };
         let identities = meta.identities(&table).unwrap_or_default();

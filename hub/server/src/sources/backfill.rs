@@ -1,30 +1,30 @@
-//! Renders earlier commits of a source for the [newcomers](hub_core::state::backfill) of its bundles.
+//! Renders earlier commits of a source for the clusters that are newer than a release, when a [`Backfill`] asks for that.
 //!
 //! It runs beside the poller and shares no result with it, so an old commit that is slow or broken delays no new one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_core::leader::join_pacing;
 use hub_core::state::Fleet;
-use hub_core::state::backfill::{BackfillRequest, GoalId, RetainedGoal};
+use hub_core::state::command::{self, Command};
+use hub_delivery::{Backfill, BodyKind, NewBodies, by_digest};
 use hub_desired::desired::backfill::{EarlierCommit, Heads, Progress};
 use hub_desired::desired::{ClusterFacts, Renderings, SourceRecipes};
-use hub_desired::goal::Pair;
+use hub_desired::goal::{Pair, withheld};
 use hub_desired::source::tree::Snapshot;
 use hub_git::Fetcher;
-use proto_model::Digest;
+use hub_releases::facts::{Clusters, places};
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::compile::{Compilation, CompileOptions};
 use super::{SourceConfig, SourceError, SourceService};
-use crate::leader::{NewBodies, assignable, by_digest};
+use crate::leader::{assignable, store_bodies};
 use crate::rendering::RenderResults;
 use crate::runtime::Panicked;
-use crate::storage::FleetState;
 use crate::{ROOT_SOURCE, limits};
 
 /// The folder in a source's mirror for commits that the mirror no longer has.
@@ -32,73 +32,44 @@ const EARLIER_MIRROR: &str = "earlier";
 
 type Pairs = BTreeMap<u32, Pair>;
 
-/// The newcomers of one bundle that have been computed for these goals, with or without a result.
-struct Attempt {
-    request: BackfillRequest,
-    retry_at: Instant,
-}
-
 /// Serves the source's requests until it is dropped.
 pub(super) async fn run(service: Arc<SourceService>, spec: SourceConfig, fetcher: Fetcher) {
-    let mut attempts: BTreeMap<String, Attempt> = BTreeMap::new();
-    let (mut compiled, mut without_requests) = (None, None::<FleetState>);
+    let all = service.leader.backfills();
+    // The last request for each bundle and commit, and when it may be repeated.
+    let mut attempts: BTreeMap<(String, String), (Backfill, Instant)> = BTreeMap::new();
+    let (mut failed, mut compiled) = (BTreeSet::new(), None);
     loop {
         tokio::time::sleep(Duration::from_secs(limits::BACKFILL_INTERVAL_SECS)).await;
-        let (state, started) = (service.log.state(), Instant::now());
-        if without_requests.as_ref().is_some_and(|before| has_same_requests(before.fleet(), state.fleet())) {
-            continue;
-        }
-        let requests = state.fleet().backfill_requests(&spec.name);
-        without_requests = requests.is_empty().then(|| state.clone());
-        attempts.retain(|bundle, attempt| {
-            attempt.retry_at > Instant::now()
-                && requests.iter().any(|request| request.bundle == *bundle && request.goals == attempt.request.goals)
-        });
-        let batch = limits::BACKFILL_CLUSTERS_MIN.max(state.fleet().clusters().len() / limits::BACKFILL_BATCHES_MAX);
-        let mut has_worked = false;
+        let started = Instant::now();
+        attempts.retain(|_, (_, retry_at)| *retry_at > started);
+        let is_own = |request: &&Backfill| request.bundle.split('/').next() == Some(&spec.name);
+        let requests = Vec::from_iter(all.borrow().iter().filter(is_own).cloned());
+        failed.retain(|(bundle, _)| requests.iter().any(|request| request.bundle == *bundle));
+        let mut pause = None;
         for mut request in requests {
-            let attempt = attempts.entry(request.bundle.clone()).or_insert_with(|| Attempt {
-                request: BackfillRequest { clusters: Pairs::new(), ..request.clone() },
-                retry_at: Instant::now() + Duration::from_secs(limits::BACKFILL_REPEAT_SECS),
-            });
-            request.clusters.retain(|cluster, latest| attempt.request.clusters.get(cluster) != Some(latest));
-            request.clusters = request.clusters.into_iter().take(batch).collect();
-            if request.clusters.is_empty() {
+            let state = service.log.state();
+            let batch = limits::BACKFILL_CLUSTERS_MIN.max(state.fleet().clusters().len() / limits::BACKFILL_BATCHES_MAX);
+            request.clusters = request.clusters.iter().take(batch).collect();
+            let key = (request.bundle.clone(), request.commit.clone());
+            if attempts.get(&key).is_some_and(|(last, _)| *last == request) {
                 continue;
             }
-            attempt.request.clusters.extend(&request.clusters);
-            has_worked = true;
-            let mut job = Job {
-                service: &service,
-                spec: &spec,
-                fetcher: &fetcher,
-                fleet: state.fleet(),
-                request: &request,
-                compiled: &mut compiled,
-                variants: BTreeMap::new(),
-            };
+            let is_retry = failed.remove(&key);
+            let (service, spec, fetcher, fleet) = (&*service, &spec, &fetcher, state.fleet());
+            let mut job = Job { service, spec, fetcher, fleet, request: &request, is_retry, compiled: &mut compiled };
             if let Err(reason) = Box::pin(job.run()).await {
                 warn!(bundle = request.bundle, %reason, "cannot render an earlier commit for new clusters; will retry");
-                attempt.retry_at = Instant::now() + Duration::from_secs(limits::BACKFILL_RETRY_SECS);
+                failed.insert(key.clone());
             }
+            attempts.insert(key, (request, Instant::now() + Duration::from_secs(limits::BACKFILL_RETRY_SECS)));
+            pause = Some(join_pacing::pause(fleet));
         }
-        if has_worked {
-            let pause = join_pacing::pause(state.fleet());
-            drop(state);
-            tokio::time::sleep(pause.saturating_sub(started.elapsed())).await;
-        } else {
-            // Newcomers are rare, and a compilation is as large as the source's tree.
-            compiled = None;
+        match pause {
+            Some(pause) => tokio::time::sleep(pause.saturating_sub(started.elapsed())).await,
+            // New clusters are rare, and a compilation is as large as the source's tree.
+            None => compiled = None,
         }
     }
-}
-
-/// Spares an idle hub the search of every bundle's clusters.
-fn has_same_requests(before: &Fleet, now: &Fleet) -> bool {
-    before.bundles().ptr_eq(now.bundles())
-        && before.lost().ptr_eq(now.lost())
-        && before.clusters().ptr_eq(now.clusters())
-        && before.recovery() == now.recovery()
 }
 
 struct Job<'a> {
@@ -106,28 +77,21 @@ struct Job<'a> {
     spec: &'a SourceConfig,
     fetcher: &'a Fetcher,
     fleet: &'a Fleet,
-    request: &'a BackfillRequest,
+    request: &'a Backfill,
+    /// Whether the last attempt for this commit has failed.
+    is_retry: bool,
     compiled: &'a mut Option<Box<Compilation>>,
-    /// The variants so far, by the name of the cluster. A generated value must be the same in all commits.
-    variants: BTreeMap<String, Vec<Digest>>,
 }
 
 impl Job<'_> {
     async fn run(&mut self) -> Result<(), SourceError> {
-        let heads = self.heads().await?;
-        let mut pairs: BTreeMap<GoalId, Pairs> = BTreeMap::new();
-        for goal in &self.request.goals {
-            match self.pairs(goal, &heads).await {
-                Ok(found) => pairs.extend([(goal.id, found)]),
-                // It may be gone for good, as after a force-push, and must not keep the newcomers from the others.
-                Err(reason) if !goal.is_required => {
-                    warn!(bundle = self.request.bundle, commit = goal.commit, %reason, "new clusters will lack a commit");
-                }
-                Err(reason) => return Err(reason),
-            }
-        }
-        for command in self.request.commands(|goal, cluster| pairs.get(&goal.id)?.get(&cluster).copied()) {
-            self.service.leader.command(command).await?;
+        let mut new_bodies = NewBodies::new();
+        let pairs = self.pairs(&mut new_bodies).await?;
+        let bodies = Arc::clone(&self.service.bodies);
+        let stored = spawn_blocking(move || store_bodies(&bodies, &new_bodies));
+        stored.await.map_err(|_| Panicked("storing variables"))??;
+        for answer in command::Backfill::answering(self.request, |cluster| pairs.get(&cluster).copied()) {
+            self.service.leader.command(Command::Backfill(answer)).await?;
         }
         Ok(())
     }
@@ -145,51 +109,71 @@ impl Job<'_> {
         Ok(Arc::new(Heads { catalogs, own }))
     }
 
-    async fn pairs(&mut self, goal: &RetainedGoal, heads: &Arc<Heads>) -> Result<Pairs, SourceError> {
-        let BackfillRequest { bundle, clusters: newcomers, .. } = self.request;
-        let Checkout { compiled, recipes, mirror } = self.check_out(&goal.commit).await?;
+    /// A cluster for which the commit cannot be repeated gets a withheld goal, and waits for a newer release.
+    async fn pairs(&mut self, new_bodies: &mut NewBodies) -> Result<Pairs, SourceError> {
+        let Backfill { bundle, commit: id, clusters: newcomers, .. } = self.request;
+        let heads = self.heads().await?;
+        let Checkout { compiled, recipes, mirror } = match self.check_out(id).await {
+            Ok(checkout) => checkout,
+            // The commit may be gone for good. The head then becomes a release, so that the clusters are not stuck.
+            Err(error) if self.is_retry && self.is_newest() => {
+                return Ok(self.withheld(newcomers, &error.to_string(), new_bodies));
+            }
+            Err(error) => return Err(error),
+        };
         let has_defects = compiled.defects().iter().any(|defect| !defect.note);
-        let commit = EarlierCommit::new(bundle, &compiled.catalog, &recipes, has_defects, Arc::clone(heads));
-        let known =
-            self.fleet.bundles().get(bundle).map(|bundle| self.fleet.delivery().retained_pairs(bundle, goal.id));
-        let known = known.unwrap_or_default();
+        let commit = EarlierCommit::new(bundle, &compiled.catalog, &recipes, has_defects, heads);
         let used = hub_desired::desired::used_facts(&compiled.catalog, &recipes);
         let mut peers = Vec::from_iter(assignable(self.fleet, &used));
-        let mut clusters = Vec::from_iter(peers.extract_if(.., |cluster| newcomers.contains_key(&cluster.number)));
-        peers.retain(|peer| known.contains_key(&peer.number));
-        // A receipt has the digests of the release that it names, so that needs no peer.
-        let is_recalled = goal.id == GoalId::Passed;
-        let commit = if is_recalled { commit.with_clusters_of(&compiled.catalog) } else { commit };
-        let witnesses = commit.witnesses(&clusters, &peers).filter(|_| !is_recalled);
-        if is_recalled {
-            self.remember(&clusters, &known);
-        }
+        let mut clusters = Vec::from_iter(peers.extract_if(.., |cluster| newcomers.contains(cluster.number)));
+        peers.retain(|peer| self.released(peer.number).is_some());
+        let witnesses = commit.witnesses(&clusters, &peers);
         peers.retain(|peer| witnesses.iter().flatten().any(|(_, witness)| *witness == peer.number));
-        self.remember(&peers, &known);
         clusters.extend(peers);
-
-        let mut pairs = self.render(&commit, &clusters, compiled.snapshot(), mirror).await?;
+        let rendered = self.render(&commit, &clusters, (compiled.snapshot(), mirror), new_bodies).await?;
         *self.compiled = Some(compiled);
-        if let Some(mut witnesses) = witnesses {
-            witnesses.retain(|_, witness| pairs.get(witness) == known.get(witness));
-            pairs.retain(|cluster, _| witnesses.contains_key(cluster));
-            if witnesses.len() < newcomers.len() {
-                warn!(
-                    bundle,
-                    commit = goal.commit,
-                    "no peer confirms a new cluster's variables; it waits for its wave"
-                );
+
+        let is_confirmed = |pairs: &Pairs, cluster: u32| match witnesses.as_ref().map(|all| all.get(&cluster)) {
+            Some(witness) => witness.is_some_and(|peer| pairs.get(peer).copied() == self.released(*peer)),
+            None => true,
+        };
+        let (mut pairs, unknown, reason) = match rendered {
+            Ok(pairs) => {
+                let unknown = newcomers.iter().filter(|cluster| !is_confirmed(&pairs, *cluster)).collect();
+                (pairs, unknown, "no peer confirms its variables".to_owned())
             }
-        }
-        self.remember(&clusters, &pairs);
+            Err(reason) => (Pairs::new(), newcomers.clone(), reason),
+        };
+        pairs.extend(self.withheld(&unknown, &reason, new_bodies));
         Ok(pairs)
     }
 
-    fn remember(&mut self, clusters: &[ClusterFacts], pairs: &Pairs) {
-        for cluster in clusters {
-            let variant = pairs.get(&cluster.number).map(|pair| pair.variant);
-            self.variants.entry(cluster.name.clone()).or_default().extend(variant);
+    fn withheld(&self, clusters: &Clusters, reason: &str, new_bodies: &mut NewBodies) -> Pairs {
+        if clusters.is_empty() {
+            return Pairs::new();
         }
+        let Backfill { bundle, commit, .. } = self.request;
+        warn!(bundle, commit, reason, "an earlier commit has nothing for new clusters");
+        let table = withheld::table(format!("commit {commit:.8} cannot be rendered for this cluster: {reason}"));
+        let pair = Pair { variant: withheld::digest(), variables: table.digest() };
+        new_bodies.insert(pair.variant, (BodyKind::Variant, withheld::variant().encode()));
+        new_bodies.insert(pair.variables, (BodyKind::Variables, table.encode()));
+        clusters.iter().map(|cluster| (cluster, pair)).collect()
+    }
+
+    fn is_newest(&self) -> bool {
+        let (app, number) = self.request.release;
+        let newest = self.fleet.delivery().rules.applications.find(app).and_then(|app| app.releases.last());
+        newest.is_some_and(|newest| newest.number == number)
+    }
+
+    /// The content that the release has for a cluster already.
+    fn released(&self, cluster: u32) -> Option<Pair> {
+        let (delivery, (app, number)) = (self.fleet.delivery(), self.request.release);
+        let (app, bundle) = (delivery.rules.applications.find(app)?, delivery.bundles.get(&self.request.id)?);
+        let place = places::find(app.deployments.stage.get(&bundle.spec.stage()), cluster)?;
+        let pair = bundle.goal(app.releases.find(number)?.content, place)?;
+        (!pair.is_withheld() && pair != hub_delivery::facts::unrendered()).then_some(pair)
     }
 
     /// The mirror of a remote source is shallow, so the commit may have to be fetched by its id.
@@ -217,14 +201,14 @@ impl Job<'_> {
         next.map(|(compiled, recipes)| Checkout { compiled, recipes, mirror })
     }
 
-    /// The bodies are durable on return.
+    /// The inner error says why the commit has nothing for any of the clusters.
     async fn render(
         &self,
         commit: &EarlierCommit,
         clusters: &[ClusterFacts],
-        snapshot: &Snapshot,
-        mirror: PathBuf,
-    ) -> Result<Pairs, SourceError> {
+        (snapshot, mirror): (&Snapshot, PathBuf),
+        new_bodies: &mut NewBodies,
+    ) -> Result<Result<Pairs, String>, SourceError> {
         let tools = self.service.tools().await?;
         let mut results = RenderResults::new(Arc::clone(&self.service.rendering), self.spec.name.clone(), mirror);
         let mut renderings = Renderings::default();
@@ -232,25 +216,17 @@ impl Job<'_> {
             let mut missing = match commit.goals(clusters, &renderings, &tools) {
                 Progress::Missing(missing) => missing,
                 Progress::Done(goals) => break *goals,
-                Progress::Failed(reason) => {
-                    let bundle = &self.request.bundle;
-                    warn!(bundle, commit = snapshot.commit, reason, "an earlier commit has nothing for new clusters");
-                    return Ok(Pairs::new());
-                }
+                Progress::Failed(reason) => return Ok(Err(reason)),
             };
+            // A witness must get the generated values that it has in the release.
             for instance in missing.iter_mut().filter_map(|input| input.instance.as_mut()) {
-                instance.previous = self.variants.get(&instance.cluster).cloned().unwrap_or_default();
+                let known = self.fleet.clusters().get(&instance.cluster).and_then(|known| self.released(known.number));
+                instance.previous = Vec::from_iter(known.map(|pair| pair.variant));
             }
             results.render_to_end(missing, snapshot, &mut renderings).await?;
         };
-        let mut new_bodies = NewBodies::new();
-        let desired = by_digest(goals, &mut new_bodies);
-        let bodies = Arc::clone(&self.service.bodies);
-        let stored = spawn_blocking(move || {
-            bodies.put(&Vec::from_iter(new_bodies.iter().map(|(digest, (kind, body))| (*digest, *kind, &body[..]))))
-        });
-        stored.await.map_err(|_| Panicked("storing variables"))??;
-        Ok(desired.goal.iter().flat_map(|(pair, members)| members.iter().map(|cluster| (cluster, *pair))).collect())
+        let pairs = by_digest(&goals, new_bodies);
+        Ok(Ok(pairs.flat_map(|(pair, members)| members.iter().map(move |cluster| (cluster, pair))).collect()))
     }
 }
 

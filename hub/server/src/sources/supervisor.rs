@@ -159,8 +159,7 @@ fn refusal(spec: &SourceConfig, root_is_local: bool) -> Option<&'static str> {
 }
 
 fn has_bundles(fleet: &Fleet, source: &str) -> bool {
-    let prefix = format!("{source}/");
-    fleet.bundles().range(prefix.clone()..).next().is_some_and(|(name, _)| name.starts_with(&prefix))
+    fleet.delivery().bundles.values().any(|bundle| bundle.spec.source() == source)
 }
 
 impl Supervisor {
@@ -406,7 +405,7 @@ mod tests {
         others
             .iter()
             .for_each(|name| drop(fleet.edit_for_test().sources.insert((*name).into(), source("https://h/x"))));
-        bundles.iter().for_each(|name| drop(fleet.edit_for_test().bundles.insert((*name).into(), Arc::default())));
+        bundles.iter().for_each(|name| _ = fleet.edit_for_test().delivery.facts.add_bundle(name));
         fleet
     }
 

@@ -6,9 +6,9 @@ pub(crate) mod range;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::planner::guard::UnrenderedKeep;
 use hub_core::state::Fleet;
 use hub_git::CommitInfo;
+use hub_releases::rules::memory::REMEMBERED;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
@@ -65,22 +65,6 @@ pub fn pushed_with<'a>(notes: &'a [CommitNote], head: &str) -> &'a [CommitNote] 
     from.get(..=intermediate).unwrap_or_default()
 }
 
-/// The commits among `notes` that may keep objects, each by the head that it came with.
-pub(crate) fn unrendered_keeps(notes: &[CommitNote]) -> Vec<UnrenderedKeep> {
-    let mut found = Vec::new();
-    let mut head = "";
-    for note in notes {
-        if !note.is_intermediate {
-            head = &note.id;
-        }
-        if note.may_keep_objects {
-            let bundles = note.is_contiguous.then(|| note.bundles.clone());
-            found.push(UnrenderedKeep { head: head.to_owned(), bundles });
-        }
-    }
-    found
-}
-
 /// The notes to store with a head: those of its push, then those of `earlier` that belong to a retained release.
 pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<CommitNote>) -> Vec<CommitNote> {
     // The same head must give the same body, or it would be published again.
@@ -88,31 +72,15 @@ pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<Co
     if push.notes.first().filter(is_new).is_none() {
         return earlier;
     }
-    let prefix = format!("{source}/");
     let mut used = Vec::new();
-    for (name, bundle) in fleet.bundles().iter().filter(|(name, _)| name.starts_with(&prefix)) {
-        let mut commits = Vec::new();
-        commits.extend(bundle.past.releases().iter().map(|release| &release.commit));
-        commits.extend(
-            bundle
-                .past
-                .revisions()
-                .iter()
-                .map(|revision| &revision.commit)
-                .chain(bundle.assignments.commits().values()),
-        );
-        commits.extend(bundle.past.rollouts().iter().map(|record| &record.commit));
-        commits.extend(bundle.rollout.iter().map(|rollout| &rollout.commit));
-        commits.extend(
-            bundle.goals.stage().iter().flat_map(|stage| &stage.candidates).filter_map(|one| one.commits.first()),
-        );
-        commits.extend(bundle.goals.queued().iter().map(|queued| &queued.commit));
-        commits.sort_unstable();
-        commits.dedup();
-        used.push((name.as_str(), commits));
+    for (name, bundle) in fleet.bundles().filter(|(_, bundle)| bundle.spec.source() == source) {
+        let record = bundle.spec.home.and_then(|home| fleet.delivery().records.get(&home.app));
+        let released = record.iter().flat_map(|record| record.releases.values().map(|notes| &notes.commit));
+        let rolled_out = record.iter().flat_map(|record| record.rollouts.values().map(|rollout| &rollout.commit));
+        used.push((name, Vec::from_iter(BTreeSet::from_iter(released.chain(rolled_out)))));
     }
     let notes = joined(push, earlier);
-    // The previous head is kept too, because a rollout that is still queued may come to refer to it.
+    // The previous head is kept too, because a held bundle may come to refer to it.
     trimmed(notes, &Releases::from_iter(used), push.notes.len() + 1, limits::COMMIT_NOTES_MAX)
 }
 
@@ -158,7 +126,7 @@ fn ages(notes: &[CommitNote], releases: &Releases<'_>) -> Vec<Option<usize>> {
         let own = released.remove(note.id.as_str()).unwrap_or_default();
         let bundles = own.iter().copied().chain(note.bundles.iter().map(String::as_str));
         let age = bundles.map(|bundle| newer.get(bundle).copied().unwrap_or(0));
-        ages.push(age.min().filter(|age| *age < limits::RELEASES_KEPT || !own.is_empty()));
+        ages.push(age.min().filter(|age| *age < REMEMBERED || !own.is_empty()));
         // The oldest note often has every bundle, and no other needs its counts.
         if ages.len() < notes.len() {
             own.into_iter().for_each(|bundle| *newer.entry(bundle).or_default() += 1);

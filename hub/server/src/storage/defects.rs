@@ -34,8 +34,8 @@ pub struct Defects {
 }
 
 impl From<Defects> for HeadDefects {
-    fn from(Defects { defects, since, earlier, .. }: Defects) -> Self {
-        Self { defects, since, earlier }
+    fn from(Defects { defects, earlier, .. }: Defects) -> Self {
+        Self { defects, earlier }
     }
 }
 

@@ -5,7 +5,7 @@
 
 #![allow(clippy::print_stdout, clippy::unwrap_used, reason = "a benchmark prints, and fails by panicking")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufWriter};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -96,6 +96,7 @@ impl Bench {
         let name = format!("cluster-{number:06}");
         self.clusters.push(ClusterFacts { number, name, labels, facts: BTreeMap::new(), variables: None });
         self.now.managed.insert(number);
+        self.now.connected.insert(number);
         self.now.online.insert(number);
     }
 
@@ -135,16 +136,13 @@ impl Bench {
         assert_eq!(commit.errors, []);
         let goals = self.repository.goals(&commit, &self.clusters);
         let labels: Index = self.clusters.iter().map(|cluster| (cluster.number, &cluster.labels)).collect();
+        let is_edited = |name: &str| parent.as_ref().is_none_or(|parent| !parent.has_same_inputs(&commit, name));
+        let goals = commit.reduce(&self.leader, goals, is_edited);
         let head = Head {
             source: ROOT_SOURCE,
             commit: &commit.id,
-            catalog: &commit.catalog,
             goals: &goals,
             gap: None,
-            applications: &BTreeMap::new(),
-            is_edited: &|name| parent.as_ref().is_none_or(|parent| !parent.has_same_inputs(&commit, name)),
-            unrendered_keeps: &BTreeSet::new(),
-            removed_commits: &[],
             labels: &labels,
             permitted_policies: None,
         };

@@ -1,14 +1,15 @@
 //! Edits and pushes the files of the sources, and publishes each head as the hub does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_delivery::{Backfill, Head};
+use hub_delivery::{Backfill, Head, NewBodies, Origin, by_digest};
 use hub_desired::desired::ClusterFacts;
 use hub_desired::goal::{Pair, withheld};
 use hub_desired::source::catalog::Catalog;
 use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_desired::source::selector::Index;
+use hub_releases::facts::{Clusters, Union};
 
 use super::{Fleet, Member};
 use crate::repository::{Commit, Files, ROOT_SOURCE, Repository};
@@ -25,17 +26,13 @@ pub(super) struct Git {
     /// The clusters that join once Git declares them, in that order.
     joining: Vec<String>,
     errors: Vec<String>,
+    /// Whether the next publish is the first of an upgraded hub.
+    is_upgraded: bool,
 }
 
 /// A path such as `team:web/drover.yaml` is in another source than the root.
 fn split(path: &str) -> (&str, &str) {
     path.split_once(':').unwrap_or((ROOT_SOURCE, path))
-}
-
-/// The label `application` stands in for the field, which declarations do not have yet.
-fn applications(catalog: &Catalog) -> BTreeMap<String, String> {
-    let bundles = catalog.bundles.iter();
-    bundles.filter_map(|(name, bundle)| Some((name.clone(), bundle.labels.get("application")?.clone()))).collect()
 }
 
 /// The policies of each source's `may.rollouts`.
@@ -102,6 +99,14 @@ impl Fleet {
     #[track_caller]
     pub fn push(&mut self) -> &mut Self {
         assert_eq!(self.push_with_errors(), "");
+        self
+    }
+
+    /// Publishes the working trees as if an upgraded hub had rendered the last commit that way.
+    #[track_caller]
+    pub fn rerender(&mut self) -> &mut Self {
+        self.git.is_upgraded = true;
+        self.push().git.is_upgraded = false;
         self
     }
 
@@ -181,24 +186,31 @@ impl Fleet {
             self.log.bodies.0.extend(self.git.repository.bodies.0.clone());
             let gap = goals.gap(&commit.catalog, &clusters);
             let published = &self.git.published;
+            let in_files = commit.errors.iter().chain(goals.defects.iter().filter(|defect| !defect.note));
+            self.git.errors.extend(in_files.map(|defect| format!("{}: {}", defect.file, defect.message)));
+            let is_edited = |name: &str| published.get(name).is_none_or(|last| !last.has_same_inputs(&commit, name));
+            let mut goals = commit.reduce(self.log.state(), goals, is_edited);
+            for desired in goals.bundles.values_mut() {
+                desired.inputs.origin = match desired.inputs.is_edited {
+                    _ if self.git.is_upgraded => Origin::Inherited,
+                    true => Origin::Commit,
+                    false => Origin::Untouched,
+                };
+            }
+            if commit.source == ROOT_SOURCE {
+                goals.removed_commits = removed_commits.to_vec();
+            }
             let head = Head {
                 source: &commit.source,
                 commit: &commit.id,
-                catalog: &commit.catalog,
                 goals: &goals,
                 gap: gap.as_ref(),
-                applications: &applications(&commit.catalog),
-                is_edited: &|bundle| published.get(bundle).is_none_or(|last| !last.has_same_inputs(&commit, bundle)),
-                unrendered_keeps: &BTreeSet::new(),
-                removed_commits: if commit.source == ROOT_SOURCE { removed_commits } else { &[] },
                 labels: &labels,
                 permitted_policies: permitted.get(&commit.source).map(Vec::as_slice),
             };
             let defects = self.log.write(|delivery, library| delivery.publish(library, head));
             let stored = goals.bundles.keys().filter(|name| defects.iter().all(|defect| defect.bundle() != *name));
             self.git.published.extend(stored.map(|name| (name.clone(), Arc::clone(&commit))));
-            let in_files = commit.errors.iter().chain(goals.defects.iter().filter(|defect| !defect.note));
-            self.git.errors.extend(in_files.map(|defect| format!("{}: {}", defect.file, defect.message)));
             self.git.errors.extend(defects.iter().map(ToString::to_string));
         }
     }
@@ -208,15 +220,18 @@ impl Fleet {
         clusters.retain(|cluster| request.clusters.contains(cluster.number));
         let commit = self.git.repository.commit(&request.commit);
         let pairs = match self.git.repository.earlier_goals(&commit, &request.bundle, &clusters) {
-            Ok(goals) => Vec::from_iter(goals.pairs.into_iter().map(|(content, clusters)| {
-                (Pair { variant: content.variant, variables: content.variables.digest() }, clusters)
-            })),
+            Ok(goals) => {
+                Vec::from_iter(by_digest(&goals, &mut NewBodies::new()).map(|(pair, own)| (pair, own.clone())))
+            }
             Err(reason) => {
                 let pair = Pair { variant: withheld::digest(), variables: withheld::table(reason).digest() };
                 vec![(pair, request.clusters.clone())]
             }
         };
         self.log.bodies.0.extend(self.git.repository.bodies.0.clone());
-        self.log.write(|delivery, _| delivery.backfill(request, pairs));
+        let untargeted: Clusters = &request.clusters - pairs.iter().map(|(_, own)| own).union();
+        let pairs = pairs.iter().map(|(pair, own)| (Some(*pair), own)).chain([(None, &untargeted)]);
+        self.log.write(|delivery, _| delivery.backfill(request.id, request.release, pairs));
+        self.publish(&[]);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use hub_delivery::facts::{Actor, Pull};
-use hub_delivery::{Done, Refusal, Verb};
+use hub_delivery::{Done, GateVerdict, Prepull, Refusal, Verb};
 use hub_releases::facts::{Cluster, Clusters, Metrics};
 use hub_releases::rules::holds::Hold;
 use proto_model::suspend::CLUSTER;
@@ -82,8 +82,12 @@ impl Fleet {
 
     /// Gives every wave that is being measured this result.
     pub fn report_metrics(&mut self, metrics: Metrics) -> &mut Self {
+        let verdict = match metrics {
+            Metrics::Good => GateVerdict::Passed,
+            Metrics::Bad => GateVerdict::Failed("too many errors".into()),
+        };
         for wave in self.log.state().gated_waves() {
-            self.log.write(|delivery, _| delivery.report_metrics(&wave, Some(metrics)));
+            self.log.write(|delivery, _| delivery.report_metrics(&wave.id, &verdict));
         }
         self.run(0)
     }
@@ -91,14 +95,14 @@ impl Fleet {
     /// The names of the clusters that are asked to pull images.
     #[must_use]
     pub fn pulling(&self) -> String {
-        let asked = Clusters::from_iter(self.log.state().prepulls().iter().map(|prepull| prepull.cluster));
+        let asked = Clusters::from_iter(self.prepulls().iter().map(|prepull| prepull.cluster));
         Vec::from_iter(asked.iter().map(|number| self.members[number as usize].name.as_str())).join(" ")
     }
 
     pub fn record_pull(&mut self, cluster: &str, pull: Pull) -> &mut Self {
         let number = self.number(cluster);
-        for prepull in self.log.state().prepulls().iter().filter(|prepull| prepull.cluster == number) {
-            self.log.write(|delivery, _| delivery.record_pull(prepull, pull));
+        for prepull in self.prepulls().iter().filter(|prepull| prepull.cluster == number) {
+            self.log.write(|delivery, _| delivery.record_pull(&prepull.goal, &Default::default(), Some(pull)));
         }
         self.run(0)
     }
@@ -113,6 +117,13 @@ impl Fleet {
     /// Replaces the hub's suspensions of whole clusters.
     pub fn suspend(&mut self, clusters: &[&str]) -> &mut Self {
         self.holds.suspended.insert(CLUSTER.into(), self.set_of(clusters));
+        self.run(0)
+    }
+
+    /// Puts the cluster's spoke into observe mode, or takes it out.
+    pub fn observe(&mut self, cluster: &str, is_observing: bool) -> &mut Self {
+        let own = self.set_of(&[cluster]);
+        self.holds.observing = if is_observing { &self.holds.observing | own } else { &self.holds.observing - own };
         self.run(0)
     }
 
@@ -167,6 +178,10 @@ impl Fleet {
     pub fn resume_hub(&mut self) -> &mut Self {
         self.holds.awaits_resume = false;
         self.run(0)
+    }
+
+    fn prepulls(&self) -> Vec<Prepull> {
+        self.log.state().prepulls(self.log.library(), &self.circumstances())
     }
 
     fn set_of(&self, clusters: &[&str]) -> Clusters {

@@ -44,7 +44,7 @@ fn joined_clusters_and_other_bundles_do_not_wait_for_the_rest() -> Result<()> {
     fleet.use_renderers()?;
     fleet
         .repo
-        .write("rollout.drover.yaml", &declaration("RolloutPolicy", "default", "spec: {waves: [{take: 1}, {}]}"))?;
+        .write("rollout.drover.yaml", &declaration("RolloutPolicy", "default", "spec: {waves: [{take: 1, soak: 0s}, {}]}"))?;
     let mut declarations =
         Vec::from_iter((0..998).map(|number| declaration("Cluster", &format!("absent-{number}"), "")));
     declarations.extend(JOINED.map(|name| declaration("Cluster", name, "")));

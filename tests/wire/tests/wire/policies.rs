@@ -32,7 +32,7 @@ apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
 metadata: {{name: {name}}}
 spec:
-  waves: [{{name: first, selector: {{matchLabels: {{wave: first}}}}}}, {{name: rest, selector: {{}}}}]
+  waves: [{{name: first, selector: {{matchLabels: {{wave: first}}}}, soak: 0s}}, {{name: rest, selector: {{}}}}]
   {setting}
 ---
 apiVersion: drover.dev/v1alpha1

@@ -1,8 +1,6 @@
 //! The commits that came with a new head. They are in the log so that every replica derives the same history, which outlives
 //! the head's stored notes. `Fleet` does not keep them.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
 use super::Publish;
@@ -17,9 +15,6 @@ pub struct Push {
     pub commits: Vec<PushedCommit>,
     /// Whether some did not fit, or the hub could not read back to the previous head.
     pub is_incomplete: bool,
-    /// The commits of retained revisions that it takes out of the branch.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub removed: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

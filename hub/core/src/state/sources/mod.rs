@@ -8,11 +8,10 @@
 //! | commit A is published | A | |
 
 mod render_cache;
-pub(super) mod staging;
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
+use hub_delivery::Delivery;
 use hub_desired::goal::UnrenderedGap;
 use imbl::{OrdMap, Vector};
 use proto_model::live_fields::FieldDefinitions;
@@ -21,9 +20,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::state::audit::AuditLog;
+use crate::state::command::Publish;
 use crate::state::header::Header;
 use crate::state::stored_form::StoredFleet;
-use crate::state::{Delivery, Refused, Staged, results, stored_text};
+use crate::state::{Refused, results, stored_text};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -78,8 +78,6 @@ pub(super) struct Sources {
     by_name: OrdMap<String, Source>,
     /// The render cache: variant digests by input digest.
     renderings: OrdMap<Digest, Digest>,
-    /// The parts of a publish in progress.
-    staged: Option<Staged>,
     /// The definitions of live fields, by bundle. Their values are never stored.
     live_fields: OrdMap<String, FieldDefinitions>,
 }
@@ -96,7 +94,6 @@ impl Sources {
         Self {
             by_name: stored.sources.clone(),
             renderings: stored.renderings.clone(),
-            staged: stored.staged.clone(),
             live_fields: stored.live_fields.clone(),
         }
     }
@@ -109,27 +106,41 @@ impl Sources {
         &self.renderings
     }
 
-    pub(super) fn staged(&self) -> Option<&Staged> {
-        self.staged.as_ref()
-    }
-
     pub(super) fn live_fields(&self) -> &OrdMap<String, FieldDefinitions> {
         &self.live_fields
-    }
-
-    /// Orders two commits of a bundle's source. One that the source no longer remembers counts as the oldest.
-    pub(super) fn commit_order(&self, bundle: &str, left: &str, right: &str) -> Ordering {
-        let source = self.by_name.get(bundle.split('/').next().unwrap_or_default());
-        let position = |commit: &str| source?.heads.iter().rposition(|head| head == commit);
-        position(left).cmp(&position(right))
-    }
-
-    pub(super) fn source_of(&self, bundle: &str) -> Option<&Source> {
-        self.by_name.get(bundle.split('/').next().unwrap_or_default())
     }
 }
 
 impl SourceHandler<'_> {
+    /// The same head is published again when a cluster joins. That changes nothing here, and keeps a pending rewind.
+    pub(super) fn accept_publish(&mut self, publish: &Publish) -> Result<(), Refused> {
+        let Publish { source: name, commit, catalog, defects, gap, push: _ } = publish;
+        let known = self.sources.by_name.get(name).ok_or_else(|| Refused::unknown("source", name))?;
+        let current = known.head.as_ref().filter(|head| head.commit == *commit);
+        let is_same = current.is_some_and(|head| (&head.catalog, &head.defects, &head.gap) == (catalog, defects, gap));
+        if is_same && known.published_in == self.header.epoch() {
+            return Ok(());
+        }
+        let mut source = known.clone();
+        if current.is_none() {
+            source.heads.push_back(commit.clone());
+            while source.heads.len() > limits::HEADS_KEPT {
+                source.heads.pop_front();
+            }
+            source.rewind = None;
+        }
+        source.published_in = self.header.epoch();
+        source.head = Some(Head {
+            commit: commit.clone(),
+            catalog: *catalog,
+            defects: *defects,
+            gap: gap.clone(),
+            at_unix_millis: self.header.at_unix_millis(),
+        });
+        self.sources.by_name.insert(name.clone(), source);
+        Ok(())
+    }
+
     pub(super) fn set_verified(&mut self, source: &str, verified: bool) {
         if let Some(known) = self.sources.by_name.get_mut(source) {
             known.verified = verified;
@@ -181,10 +192,8 @@ impl SourceHandler<'_> {
 
     /// Refused while the source has bundles, because nothing could update or remove them afterwards.
     pub(super) fn forget_source(&mut self, source: &str) -> Result<(), Refused> {
-        let prefix = format!("{source}/");
-        if let Some((remaining, _)) =
-            self.delivery.bundles().range(prefix.clone()..).next().filter(|(name, _)| name.starts_with(&prefix))
-        {
+        let mut specs = self.delivery.bundles.values().map(|bundle| &bundle.spec);
+        if let Some(remaining) = specs.find(|spec| spec.source() == source).map(|spec| &spec.name) {
             return Err(Refused::Invalid(format!("source {source} still has bundle {remaining}")));
         }
         self.sources.by_name.remove(source).map(drop).ok_or_else(|| Refused::unknown("source", source))

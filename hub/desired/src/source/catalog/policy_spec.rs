@@ -97,14 +97,14 @@ impl RolloutPolicySpec {
 
     #[must_use]
     pub fn has_built_in_waves(&self) -> bool {
-        self.waves == default_waves()
+        self.waves.iter().map(Wave::with_explicit_soak).eq(default_waves())
     }
 
     /// Whether the policy is a single wave with default settings, which updates all clusters at once, connected or not.
     #[must_use]
     pub fn is_all_at_once(&self) -> bool {
         // A revert needs a rollout, which fails and can be retried.
-        self.waves == [Wave::default()] && self.revert_if_cut_off.is_none() && self.watch != Some(Watch::All)
+        self.waves.iter().map(Wave::with_explicit_soak).eq([Wave::unsoaked()]) && self.revert_if_cut_off.is_none() && self.watch != Some(Watch::All)
     }
 
     /// Whether both policies put the same clusters behind the same approvals.
@@ -134,7 +134,7 @@ impl RolloutPolicySpec {
     /// The policy of a rollout that updates all clusters at once.
     #[must_use]
     pub fn single_wave() -> Self {
-        Self { waves: vec![Wave::default()], ..Self::built_in() }
+        Self { waves: vec![Wave::unsoaked()], ..Self::built_in() }
     }
 
     /// The same policy, but no cluster is updated without an approval.
@@ -149,7 +149,7 @@ impl RolloutPolicySpec {
     /// Removes all soak times. Used for a bundle's first deployment, which cannot break anything that is running.
     #[must_use]
     pub fn without_soak(mut self) -> Self {
-        self.waves.iter_mut().for_each(|wave| wave.soak = DurationSpec::default());
+        self.waves.iter_mut().for_each(|wave| wave.soak = Some(DurationSpec::default()));
         self
     }
 }
@@ -164,8 +164,8 @@ pub struct Wave {
     /// Selects clusters by label; `{}` matches all.
     #[serde(default)]
     pub selector: Selector,
-    /// Maximum number or percentage of the matching clusters to include. The choice is stable and based on cluster
-    /// names.
+    /// Maximum number or percentage of the matching clusters to include. The choice is stable, and prefers the
+    /// clusters that were declared first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take: Option<Amount>,
     /// Label keys. With `take`, adds a cluster for each of their values, and for each changed override, that the wave
@@ -175,9 +175,10 @@ pub struct Wave {
     /// Maximum number or percentage of clusters that update at the same time; always at least 1.
     #[serde(default = "hundred_percent")]
     pub max_concurrent: Amount,
-    /// How long all clusters of the wave must stay Healthy before the next wave starts.
-    #[serde(default)]
-    pub soak: DurationSpec,
+    /// How long all clusters of the wave must stay Healthy before the next wave starts. Defaults to `1m` in the
+    /// first wave of a stage if another wave follows it, and otherwise to `0s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub soak: Option<DurationSpec>,
     /// Whether the wave needs an approval before it starts, and whose.
     #[serde(default)]
     pub approval: Approval,
@@ -199,6 +200,24 @@ pub struct Wave {
     pub prepull_after_approval: bool,
 }
 
+impl Wave {
+    /// The default wave with `soak: 0s`, which is how hubs before 0.6.0 have stored it.
+    #[must_use]
+    pub fn unsoaked() -> Self {
+        Self::default().with_explicit_soak()
+    }
+
+    /// The declared soak; 0 without one.
+    #[must_use]
+    pub fn soak_secs(&self) -> u64 {
+        self.soak.map_or(0, |soak| soak.secs)
+    }
+
+    fn with_explicit_soak(&self) -> Self {
+        Self { soak: Some(self.soak.unwrap_or_default()), ..self.clone() }
+    }
+}
+
 impl Default for Wave {
     fn default() -> Self {
         Self {
@@ -207,7 +226,7 @@ impl Default for Wave {
             take: None,
             cover: None,
             max_concurrent: hundred_percent(),
-            soak: DurationSpec::default(),
+            soak: None,
             approval: Approval::default(),
             group_by: None,
             windows: None,
@@ -338,8 +357,8 @@ impl JsonSchema for Windows {
 }
 
 fn default_waves() -> Vec<Wave> {
-    let canary = |take| Wave { take: Some(take), soak: DurationSpec::minutes(5), ..Wave::default() };
-    let others = Wave { max_concurrent: Amount::Percent(25), ..Wave::default() };
+    let canary = |take| Wave { take: Some(take), soak: Some(DurationSpec::minutes(5)), ..Wave::default() };
+    let others = Wave { max_concurrent: Amount::Percent(25), ..Wave::unsoaked() };
     vec![canary(Amount::Count(1)), canary(Amount::Percent(10)), others]
 }
 

@@ -28,6 +28,44 @@ fn freeze(fields: &str, last: Option<&Parsed>) -> Parsed {
     read(&[("Freeze", "sale", &format!("selector: {{}}, reason: sale, {fields}"))], last)
 }
 
+fn application_findings(specs: &[(&str, &str)]) -> Vec<String> {
+    let specs = Vec::from_iter(specs.iter().map(|(name, spec)| (*name, format!("targets: [{{selector: {{}}}}], {spec}"))));
+    let bundles = specs.iter().map(|(name, spec)| ("Bundle", *name, spec.as_str()));
+    let policies = ["default", "fast"].map(|name| ("RolloutPolicy", name, "waves: [{}]"));
+    let parsed = read(&Vec::from_iter(bundles.chain(policies)), None);
+    let errors = parsed.defects.into_iter().filter(|defect| !defect.note);
+    errors.chain(parsed.catalog.lint_applications()).map(|defect| defect.message).collect()
+}
+
+#[test]
+fn lint_suggests_an_application_once_for_linked_bundles_with_one_policy() {
+    let needs_db = "dependsOn: [{bundle: db}]";
+    let found = application_findings(&[("api", needs_db), ("db", ""), ("mail", ""), ("web", needs_db)]);
+    assert!(matches!(&found[..], [note] if note.starts_with("bundles api, db, web are linked")), "{found:?}");
+    for db in ["rollout: fast", "application: data"] {
+        assert_eq!(application_findings(&[("db", db), ("web", needs_db)]), [""; 0]);
+    }
+}
+
+#[test]
+fn the_bundles_of_an_application_start_together() {
+    let (first, later) = ("application: shop", "application: shop, rollout: fast, promotedFrom: db");
+    assert_eq!(application_findings(&[("db", first), ("db-prod", later), ("web", first)]), [""; 0]);
+    let found = application_findings(&[("db", first), ("web", "application: shop, rollout: fast")]);
+    assert!(found.concat().starts_with("main/web and main/db are both in the application shop"), "{found:?}");
+    assert!(application_findings(&[("db", "application: My Shop")]).concat().contains("lower-case"));
+}
+
+#[test]
+fn a_soak_that_was_stored_as_zero_is_not_unset() {
+    let stored = r#"{"waves":[{"selector":{},"maxConcurrent":"100%","soak":"0s","approval":"none"}]}"#;
+    let policy: RolloutPolicySpec = serde_json::from_str(stored).unwrap();
+    assert_eq!(policy, RolloutPolicySpec::single_wave());
+    assert!(serde_json::to_string(&policy).unwrap().contains(r#""soak":"0s""#));
+    let declared = read(&[("RolloutPolicy", "default", "waves: [{}]")], None).catalog;
+    assert_eq!(Catalog::decode(&declared.encode()).unwrap().policies["main/default"].spec.waves[0].soak, None);
+}
+
 #[test]
 fn blank_key_keeps_the_last_valid_version() {
     let with = |namespaces: &str, account: &str, last| {

@@ -153,6 +153,10 @@ pub struct BundleSpec {
     /// Declares one bundle for each matching folder. `path` is then relative to that folder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folders: Option<FoldersSpec>,
+    /// Bundles of one source with the same name here are released, approved and rolled back together. They need the same
+    /// `rollout`, and update in the order of `dependsOn`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
     /// A bundle of the same source. This one then deploys only commits that the other has proven.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_from: Option<String>,

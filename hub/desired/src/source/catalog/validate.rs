@@ -229,7 +229,7 @@ fn unreachable_waves(waves: &[super::spec::Wave], findings: &mut Findings<'_, Ro
     let Some(last) = waves.iter().position(is_whole) else { return };
     for (index, wave) in waves.iter().enumerate().skip(last + 1) {
         let has_gate = wave.approval != super::spec::Approval::None || wave.windows.is_some();
-        if has_gate || wave.soak.secs > 0 || !wave.metrics.is_empty() || wave.group_by.is_some() || !is_whole(wave) {
+        if has_gate || wave.soak_secs() > 0 || !wave.metrics.is_empty() || wave.group_by.is_some() || !is_whole(wave) {
             let (own, earlier) = (index + 1, last + 1);
             let message = format!(
                 "wave {own} gates no cluster, because wave {earlier} takes all that are left; remove the dash that starts \
@@ -357,6 +357,9 @@ pub(super) fn bundle(item: &Declared<BundleSpec>, out: &mut Vec<Finding>) {
 }
 
 fn bundle_fields(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
+    if let Some(Err(error)) = item.spec.application.as_ref().map(|name| name::check_label("application", name, 63)) {
+        findings.defect("spec.application", error.to_string());
+    }
     let spec = &item.spec;
     if let Some(namespace) = &spec.namespace
         && let Err(error) = name::check_label("namespace", namespace, 63)

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::waves::{Preferences, lint_policy};
+use crate::waves::{assign_groups, lint_policy};
 
 fn policy(cover: &str) -> RolloutPolicySpec {
     serde_json::from_str(&format!(r#"{{"waves": [{{"take": 1, "cover": {cover}}}, {{}}]}}"#)).unwrap()
@@ -15,20 +15,19 @@ fn labels(number: u32) -> Labels {
     labels
 }
 
-fn canaries(size: u32, cover: &str, preferences: &Preferences) -> RoaringBitmap {
-    let mut index = WaveIndex::default();
-    (0..size).for_each(|number| index.insert(number, &format!("store-{number}"), &labels(number)));
-    index.groups(&policy(cover), &(0..size).collect(), preferences).pop_first().unwrap().1
+fn canaries(size: u32, cover: &str, deferred: &[u32]) -> RoaringBitmap {
+    let all = Vec::from_iter((0..size).map(labels));
+    let candidate = |(number, labels)| Candidate { number, name: "", labels, is_deferred: deferred.contains(&number) };
+    assign_groups(&policy(cover), &Vec::from_iter((0..).zip(&all).map(candidate))).pop_first().unwrap().1
 }
 
 #[test]
-fn a_new_store_replaces_only_canaries_of_its_own_kinds() {
-    let chosen = |size| canaries(size, r#"["hardware", "cloud"]"#, &Preferences::default());
+fn a_new_store_replaces_no_canary() {
+    let chosen = |size| canaries(size, r#"["hardware", "cloud"]"#, &[]);
     for size in 10..120 {
         let before = chosen(size);
         let after = chosen(size + 1);
-        assert!((&after - &before).iter().all(|added| added == size), "{before:?} became {after:?}");
-        assert!(before.difference_len(&after) <= 2 && after.len() <= 4, "{before:?} became {after:?}");
+        assert_eq!(before, after);
         assert_eq!(BTreeSet::from_iter(after.iter().map(|number| number % 3)).len(), 3, "no label is a kind too");
     }
 }
@@ -36,8 +35,7 @@ fn a_new_store_replaces_only_canaries_of_its_own_kinds() {
 #[test]
 fn only_a_cluster_of_the_same_kind_stands_in() {
     let with_arm = |deferred: &[u32]| {
-        let preferences = Preferences { deferred: deferred.iter().collect(), ..Preferences::default() };
-        Vec::from_iter(canaries(30, r#"["hardware"]"#, &preferences).iter().filter(|number| number % 10 == 9))
+        Vec::from_iter(canaries(30, r#"["hardware"]"#, deferred).iter().filter(|number| number % 10 == 9))
     };
     assert_eq!(with_arm(&[9, 19]), [29]);
     assert_eq!(with_arm(&[19, 29]), [9]);
@@ -46,7 +44,7 @@ fn only_a_cluster_of_the_same_kind_stands_in() {
 
 #[test]
 fn lint_names_the_limit_and_an_unknown_label() {
-    assert_eq!(canaries(30, r#"["id"]"#, &Preferences::default()).len(), 21);
+    assert_eq!(canaries(30, r#"["id"]"#, &[]).len(), 21);
     let all = Vec::from_iter((0..30).map(labels));
     let clusters =
         (0..).zip(&all).map(|(number, labels)| Candidate { number, name: &labels["id"], labels, is_deferred: false });

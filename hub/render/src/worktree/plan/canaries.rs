@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use hub_desired::desired::changed_overrides;
 use hub_desired::source::catalog::Defect;
-use hub_desired::waves::{Candidate, Preferences, WaveIndex, cover};
+use hub_desired::waves::{Candidate, assign_groups_after, cover};
 
 use super::{Change, Worktree};
 
@@ -32,15 +32,8 @@ pub(super) fn notes(before: &Worktree, after: &Worktree, bundle: &str, changes: 
             is_deferred: false,
         })
         .collect();
-    let mut index = WaveIndex::default();
-    clusters.iter().for_each(|cluster| index.insert(cluster.number, cluster.name, cluster.labels));
-
     let overrides = Vec::from_iter(changed_overrides(old.map_or(&[], |old| &old.overrides), &goal.overrides));
-    let groups = index.groups(
-        &goal.policy,
-        &targeted,
-        &Preferences { changed_overrides: overrides.clone(), ..Preferences::default() },
-    );
+    let groups = assign_groups_after(&goal.policy, &clusters, &overrides);
     let named = |number: u32| {
         after.clusters.get(number as usize).map(|cluster| (cluster.name.as_str(), cluster.labels.clone()))
     };

@@ -88,7 +88,7 @@ fn changed_secret_restarts_a_dependent_through_its_own_gates() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
-fn dependent_restarts_after_the_secret_has_changed_and_goes_back_with_it() -> Result<()> {
+fn dependent_restarts_after_the_secret_has_changed() -> Result<()> {
     let shop = with_database()?.start(AUTOMATIC)?;
     let before = shop.pod_template("s1", "web")?;
     shop.policy("dev", DEV_FIRST)?;
@@ -98,6 +98,20 @@ fn dependent_restarts_after_the_secret_has_changed_and_goes_back_with_it() -> Re
     shop.come_to_rest()?;
     ensure!(shop.pod_template("s1", "web")? == before, "the dependent restarted with the old password");
     shop.approve("db")?;
+    shop.finish()?;
+    shop.await_restart("s1", "web", &before).map(drop)
+}
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn reader_in_the_same_application_goes_back_with_the_secret() -> Result<()> {
+    let shop = with_database()?;
+    shop.edit(BUNDLES, "dependsOn", "application: shop, dependsOn")?;
+    shop.edit("db/drover.yaml", "rollout: dev", "application: shop, rollout: prod")?;
+    let shop = shop.start(AUTOMATIC)?;
+    let before = shop.pod_template("s1", "web")?;
+    shop.write("db/login.yaml", &login("second", "v1"))?;
+    shop.push()?;
     shop.finish()?;
     let rotated = shop.await_restart("s1", "web", &before)?;
 

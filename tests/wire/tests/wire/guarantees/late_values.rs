@@ -71,8 +71,6 @@ fn rollback_takes_only_the_new_stores_that_pass_its_release() -> Result<()> {
     shop.open_store("s7")?;
     shop.open_store("s3")?;
     shop.reaches(&["s3", "s7"], "2")?;
-    let preview = || shop.output("rollback web --dry-run");
-    shop.until("the check of s3", preview, |text| text.contains("s7") && text.contains("4 clusters"))?;
     shop.output("rollback web")?;
     shop.reaches(&["s1", "s3"], "1")?;
     shop.keeps(&["s7"], "2")

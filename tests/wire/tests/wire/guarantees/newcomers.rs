@@ -98,20 +98,16 @@ fn new_store_gets_the_pinned_release() -> Result<()> {
     shop.keeps(&["s3"], "1 in S3")
 }
 
-/// A new leader's mirror has only the head. Here a rewritten branch has the same effect.
+/// A new leader's mirror has only the head. Here a move of the source to a rewritten branch has the same effect.
 #[test]
 #[ignore = "slow end-to-end test"]
 fn proven_commit_is_fetched_if_the_mirror_lacks_it() -> Result<()> {
     let mut shop = with_new_default(&single(VARIABLES), DEV_FIRST)?;
+    shop.fleet.kill_hub();
     shop.fleet.repo.git(&["branch", "--move", "old"])?;
     shop.fleet.repo.git(&["checkout", "--orphan", "main"])?;
-    // A force-push withdraws the proven commit, unless the new head has the same content.
-    shop.edit(BUNDLES, "tag: '2'", "tag: '1'")?;
-    shop.release_rewritten("${tag} in ${id}")?;
-    shop.reaches(&["dev"], "1 in dev")?;
-    shop.release("3 in ${id}")?;
-    shop.reaches(&["dev"], "3 in dev")?;
-    shop.fleet.kill_hub();
+    shop.fleet.repo.commit("the same files")?;
+    shop.fleet.follow(&format!("file://{}", shop.fleet.repo.dir().display()));
     std::fs::remove_dir_all(shop.fleet.hub_dir().join("sources"))?;
     shop.fleet.start_hub()?;
     shop.open_store("s3")?;
@@ -167,7 +163,7 @@ fn store_opens_before_a_renamed_stage_is_promoted() -> Result<()> {
     shop.run("suspend dev --for 1h --reason repairs")?;
     shop.edit(BUNDLES, "web-prod}\nspec: {", "web-stores}\nspec: {replaces: [web-prod], ")?;
     shop.release("2")?;
-    shop.await_output("rollout list", "waiting for the first promotion")?;
+    shop.await_output("get bundles", "web-stores")?;
     shop.open_store("s3")?;
     shop.installs("s3", "1")?;
     shop.run("resume dev")?;

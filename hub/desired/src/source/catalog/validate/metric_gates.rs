@@ -22,7 +22,7 @@ pub(super) fn check(spec: &RolloutPolicySpec, findings: &mut PolicyFindings<'_>)
             findings
                 .defect(&path, "metrics needs a server to query; add `prometheus: {url: URL}` to the policy's spec");
         }
-        if wave.soak.secs == 0 {
+        if wave.soak_secs() == 0 {
             findings.defect(
                 &path,
                 "metrics are measured during the soak, but this wave has none; add one, such as `soak: 10m`",
