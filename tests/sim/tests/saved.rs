@@ -16,7 +16,10 @@ fn play_month(line: &'static str) -> Result<(), Failed> {
         month = shrink(month, |month| month.play().breaches.first().is_some_and(|breach| breach.rule == rule));
         played = month.play();
     }
-    played.breaches.first().map_or(Ok(()), |breach| Err(report(&month, &played.records, breach).into()))
+    played
+        .breaches
+        .first()
+        .map_or(Ok(()), |breach| Err(format!("{}{}", played.trace, report(&month, &played.records, breach)).into()))
 }
 
 fn run_seed(saved: &SavedSeed) -> Result<(), Failed> {

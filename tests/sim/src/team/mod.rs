@@ -19,6 +19,8 @@ use crate::guarantees::{self, Breach};
 pub struct Played {
     pub records: Vec<Record>,
     pub breaches: Vec<Breach>,
+    /// Empty unless `DROVER_SIM_LINES` is set.
+    pub trace: String,
 }
 
 pub trait Play {
@@ -44,6 +46,6 @@ impl Play for Month {
             }
             None => guarantees::check(self.setup, &records),
         };
-        Played { records, breaches }
+        Played { records, breaches, trace: player.world.trace() }
     }
 }

@@ -57,7 +57,6 @@ impl Player {
 
     /// Reads the views once no cluster has changed for a while.
     fn look_after(&mut self, quiet_millis: u64) {
-        self.world.publish_unplaced();
         self.world.run_until_quiet(quiet_millis);
         self.views = self.world.read_views();
     }

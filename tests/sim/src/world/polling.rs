@@ -57,6 +57,8 @@ impl World {
         }
         let requests = lead.queue.backfills().to_vec();
         lead.is_publishing = !requests.is_empty();
+        // Only the earlier content shows whether the head changes anything for a new cluster.
+        lead.published.take_if(|_| !requests.is_empty());
         for request in requests {
             let pairs = self.repo.earlier_pairs(&request.commit, &request.bundle, &due.members, &mut self.bodies);
             let commands = Backfill::answering(&request, |cluster| pairs.get(cluster));

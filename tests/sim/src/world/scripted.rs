@@ -68,7 +68,7 @@ impl Script {
 impl World {
     /// A running hub without clusters.
     pub(crate) fn scripted(setup: Setup) -> Self {
-        let mut world = Self::empty(0, None, false);
+        let mut world = Self::empty(0, None, std::env::var_os("DROVER_SIM_LINES").is_some());
         world.script = Script { is_active: true, setup, ..Script::default() };
         world.is_injecting_faults = false;
         world.start_hub();
@@ -77,6 +77,9 @@ impl World {
     }
 
     pub(crate) fn record(&mut self, event: Event) {
+        if !matches!(event, Event::Viewed(_)) {
+            self.log(|| format!("team: {event:?}"));
+        }
         self.script.records.push(Record { at_millis: self.now, event });
     }
 
@@ -100,7 +103,8 @@ impl World {
             if end > start + BUSY_MILLIS_MAX {
                 self.record_violation("liveness", "the clusters never stop changing".into());
             }
-            self.run_until(end);
+            self.run_until(end.min(self.now + TICK_MILLIS));
+            self.publish_if_due();
         }
     }
 
@@ -171,7 +175,7 @@ impl World {
             }
         }
         self.run_for(START_MILLIS);
-        self.publish_unplaced();
+
         Some(())
     }
 }

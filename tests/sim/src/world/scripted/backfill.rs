@@ -19,6 +19,7 @@ impl World {
             let Some(pairs) = self.earlier_pairs(&request) else { continue };
             let commands = Backfill::answering(&request, |cluster| pairs.get(cluster));
             commands.into_iter().for_each(|command| self.push_command(Command::Backfill(command)));
+            self.script.source.has_backfilled = true;
         }
     }
 

@@ -35,6 +35,8 @@ pub(in crate::world) struct Source {
     /// The clusters for which goals were last computed.
     clusters: Vec<ClusterFacts>,
     computed: Option<Computed>,
+    /// Whether an earlier commit has been rendered since the last publish.
+    pub(super) has_backfilled: bool,
     /// The cluster whose late values are not checked for now.
     pub(super) delayed: Option<Cluster>,
     /// How often the hub has begun to render the same files differently.
@@ -118,9 +120,10 @@ impl World {
         self.publish_head();
     }
 
-    /// Publishes again if a spoke has brought a bundle that the restored hub did not know.
-    pub(crate) fn publish_unplaced(&mut self) {
-        if self.hub.committed.bundles().any(|(_, bundle)| bundle.spec.home.is_none()) {
+    /// Publishes again after a backfill, or if a spoke has brought a bundle that the restored hub did not know.
+    pub(super) fn publish_if_due(&mut self) {
+        let has_unplaced = self.hub.committed.bundles().any(|(_, bundle)| bundle.spec.home.is_none());
+        if std::mem::take(&mut self.script.source.has_backfilled) || has_unplaced {
             self.publish_head();
         }
     }
@@ -220,7 +223,7 @@ impl World {
         let mut goals = desired::goals_after(inputs, &Guard::default(), last, |name, goal| {
             let per_cluster = goal.per_cluster.clone();
             let mut desired = Desired::new(self.hub.committed.delivery(), &parsed.catalog, name, goal, &mut bodies);
-            desired.inputs = hub_delivery::Inputs { is_edited, origin };
+            desired.inputs = hub_delivery::Inputs { is_edited, origin, foreign: None };
             plan.add(name, &desired, &per_cluster);
             desired
         });
