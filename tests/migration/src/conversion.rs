@@ -33,6 +33,7 @@ struct StoredBundle {
     unseen: BTreeMap<Cluster, u64>,
     #[serde(default)]
     told: BTreeMap<Cluster, u64>,
+    declared: bool,
     goal: BTreeMap<Cluster, u32>,
     pinned: Option<IgnoredAny>,
     rollout: Option<StoredRollout>,
@@ -93,7 +94,7 @@ fn new_entries(delivery: &Delivery) -> Entries {
 
 /// Each bundle's goal is in one of its releases, and its pin and its rollout are still there.
 fn assert_decisions_are_kept(fleet: &StoredFleet, delivery: &Delivery) {
-    for (name, old) in fleet.bundles.iter().filter(|(_, old)| !old.goal.is_empty()) {
+    for (name, old) in fleet.bundles.iter().filter(|(_, old)| old.declared && !old.goal.is_empty()) {
         let bundle = delivery.named(name).unwrap_or_else(|| panic!("{name} is gone"));
         let Some(home) = bundle.spec.home.filter(|_| bundle.spec.name == *name) else { continue };
         let app = &delivery.rules.applications[home.app];

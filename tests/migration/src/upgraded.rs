@@ -258,7 +258,7 @@ fn report(bundle: &str, generation: u64, pair: Option<Pair>, health: Health) -> 
         drifted: false,
         suspended: false,
         installed: pair.is_some(),
-        objects: 1,
+        objects: pair.is_some().into(),
         problems: Vec::new(),
         problems_more: 0,
         release: Default::default(),

@@ -139,7 +139,7 @@ impl VirtualHub {
             drifted: false,
             suspended: false,
             installed: true,
-            objects: 1,
+            objects: pair.is_some().into(),
             problems: Vec::new(),
             problems_more: 0,
             release: Default::default(),

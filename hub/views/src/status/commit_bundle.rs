@@ -136,8 +136,10 @@ impl<'c, 'a> Scope<'c, 'a> {
     fn failure(&self, outcome: &BundleOutcome<'_>, failed: &Clusters, evidence: &Evidence) -> Option<Message> {
         let BundleOutcome { stage, release, .. } = *outcome;
         let is_complete = outcome.ready == outcome.deployments;
+        // An upgrade from 0.5.0 withdraws the commits that a later stage had skipped. They have had no rollout there.
+        let is_skipped = is_complete && stage.record.rollout(stage.stage, release.number).is_none();
         let is_waiting = !outcome.pending.is_subset(&self.reconnecting);
-        (self.describe_stop(stage, release.number).filter(|_| !release.is_open(stage.stage)))
+        (self.describe_stop(stage, release.number).filter(|_| !release.is_open(stage.stage) && !is_skipped))
             .or_else(|| self.describe_failed(stage, release, failed))
             .or_else(|| self.stop_in_earlier_stage(stage, release).filter(|_| !is_complete))
             .or_else(|| self.describe_lost(release, &evidence.lost))
