@@ -33,7 +33,7 @@ kind: RolloutPolicy
 metadata: {name: waves}
 spec:
   waves:
-  - {name: canary, selector: {matchLabels: {tier: edge}}, take: 1, maxConcurrent: 1}
+  - {name: canary, selector: {matchLabels: {tier: edge}}, take: 1, maxConcurrent: 1, soak: 0s}
   - {name: rest, selector: {}, groupBy: region, maxConcurrent: 10%}
   deadline: 15m
   failureBudget: 2%

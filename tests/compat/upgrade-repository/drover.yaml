@@ -15,7 +15,7 @@ kind: RolloutPolicy
 metadata: {name: gated}
 spec:
   waves:
-  - {name: canary, selector: {matchLabels: {wave: canary}}}
+  - {name: canary, selector: {matchLabels: {wave: canary}}, soak: 0s}
   - {name: rest, selector: {}, maxConcurrent: 100%, approval: required}
 ---
 apiVersion: drover.dev/v1alpha1

@@ -294,7 +294,8 @@ fn roll_back_to_commits_of(from: Baseline) -> Result<Vec<String>> {
     let mut expected = live()?;
     ensure!(expected == "third:3.0", "{expected}");
     let mut refusals = Vec::new();
-    for (commit, content) in &targets[1..4] {
+    // A rollback is never a step forward.
+    for (commit, content) in targets[1..4].iter().rev() {
         match fleet.drover(&["rollback", "web", "--to", commit]) {
             Ok(_) => content.clone_into(&mut expected),
             Err(error) if error.to_string().contains("exit status: 1") => refusals.push(error.to_string()),

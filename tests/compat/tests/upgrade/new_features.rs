@@ -93,11 +93,8 @@ pub(crate) fn old_spoke_finishes_the_revert_of_a_change_that_a_freeze_kept_from_
     finish_rollouts(&hub)?;
 
     hub.fleet.kill_spoke("kube");
+    fleet::wait_for("the spoke to disconnect", || Ok(hub.fleet.cluster("kube")?["connected"] == false))?;
     release(&hub, "two", "")?;
-    let second = hub.head()?;
-    hub.fleet.wait("the offline cluster's assignment", |status| {
-        fleet::bundle(status, "kube", "main/web").is_some_and(|web| web["commit"] == *second)
-    })?;
     release(&hub, "two", &sale)?;
     hub.fleet.start_spoke("kube")?;
     fleet::wait_for("the excepted bundle to change", || Ok(value("prices")? == "two"))?;

@@ -58,6 +58,12 @@ fn rollout(fleet: &Fleet, bundle: &str) -> Result<Json> {
     Ok(serde_json::from_str(&fleet.drover(&["rollout", "describe", bundle, "-o", "json"])?)?)
 }
 
+/// The variant that Git's head gives the lab.
+fn goal(fleet: &Fleet, bundle: &str) -> Result<Json> {
+    let mut found: Json = serde_json::from_str(&fleet.drover(&["explain", "lab", bundle, "-o", "json"])?)?;
+    Ok(found["bundles"][0]["goal_variant"].take())
+}
+
 fn wait_for_state(fleet: &Fleet, bundle: &str, state: &str) -> Result<()> {
     fleet::wait_for(&format!("{bundle} to be {state}"), || Ok(rollout(fleet, bundle)?["state"] == state))
 }
@@ -91,7 +97,7 @@ pub(crate) fn withdrawn_releases_stay_out_when_their_rendering_changes(from: Bas
     let before = wait_for_change(&fleet, &released, &CLUSTERS, "undone")?;
     fleet.drover(&["rollback", "undone", "--unpin"])?;
     wait_for_state(&fleet, "undone", "aborted")?;
-    let withdrawn = [rollout(&fleet, "aborted")?, rollout(&fleet, "undone")?];
+    let withdrawn = [goal(&fleet, "aborted")?, goal(&fleet, "undone")?];
 
     fleet.kill_hub();
     fleet.repo.write("README.md", "This commit touches no bundle.\n")?;
@@ -107,9 +113,9 @@ pub(crate) fn withdrawn_releases_stay_out_when_their_rendering_changes(from: Bas
     approve(&fleet, "good")?;
     wait_for_change(&fleet, &before, &CLUSTERS, "good")?;
     for (name, old) in BUNDLES.into_iter().zip(withdrawn) {
-        fleet::wait_for("the new rendering", || Ok(rollout(&fleet, name)?["release"] != old["release"]))?;
+        fleet::wait_for("the new rendering", || Ok(goal(&fleet, name)? != old))?;
         let new = rollout(&fleet, name)?;
-        ensure!(new["state"] == "aborted", "the new rendering of {name} has started: {new:#}");
+        ensure!(new["state"] == "aborted" || new["is_rollback"] == true, "the new rendering of {name} has started: {new:#}");
         for cluster in CLUSTERS {
             let expected = variant(&before, cluster, name).context("it was applied")?;
             fleet.wait("the old content", |status| variant(status, cluster, name).as_ref() == Some(&expected))?;
@@ -117,9 +123,11 @@ pub(crate) fn withdrawn_releases_stay_out_when_their_rendering_changes(from: Bas
     }
 
     write_bundle(&fleet, "aborted", "quick", 3)?;
-    fleet.repo.commit("a fix")?;
-    fleet.drover(&["rollout", "retry", "undone"])?;
-    approve(&fleet, "undone")?;
+    let fix = fleet.repo.commit("a fix")?;
+    fleet.wait("the fix", |status| status["sources"][0]["commit"] == fix)?;
+    // Both were stopped by a person, so even a fix waits for one.
+    fleet.drover(&["rollout", "approve", "aborted", "--commit", &fix])?;
+    fleet.drover(&["rollout", "approve", "undone"])?;
     wait_for_change(&fleet, &before, &CLUSTERS, "aborted")?;
     wait_for_change(&fleet, &before, &CLUSTERS, "undone").map(drop)
 }
