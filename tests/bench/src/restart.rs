@@ -124,7 +124,10 @@ fn show_snapshot(standalone: &StandaloneHub, size: FleetSize) -> Result<()> {
     let log = standalone.hub.fleet.hub_dir().join("raft");
     let stored = hub_raft::read(&log, FleetMachine::initial("none")).context("the log cannot be read")?;
     let fleet = stored.machine.converted()?;
-    let complete = fleet.bundles().values().filter(|one| one.is_at_goal() && one.assigned().len() == size.clusters());
+    let complete = fleet.bundles().filter(|(_, one)| {
+        let is_current = one.entries.values().all(|entries| entries.released.differences(&one.wanted).is_empty());
+        is_current && one.assigned().len() == size.clusters() as u64
+    });
     let complete = complete.count();
     ensure!(complete == size.bundles(), "{complete} of {} bundles are assigned to every cluster", size.bundles());
     let start = Instant::now();
@@ -135,7 +138,7 @@ fn show_snapshot(standalone: &StandaloneHub, size: FleetSize) -> Result<()> {
     ensure!(decoded == *fleet, "the snapshot differs from the state");
     show(&[
         ("snapshot", mib(snapshot.len() as u64)),
-        ("  pairs in it, with those not yet swept", fleet.pairs().iter().count().to_string()),
+        ("  bodies that it names", fleet.referenced().len().to_string()),
         ("  written, read", format!("{} ms, {} ms", written.as_millis(), read.as_millis())),
     ]);
     Ok(())
