@@ -78,7 +78,6 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
         (Format::ReplicaToken, fleet.drover(&["hub", "add"])?.trim().into()),
         (Format::LockFile, fs::read(fleet.repo.dir().join("drover.lock"))?),
         crate::records::encrypted_file()?,
-        (Format::PlannerInputs, hub_core::inputs::PlannerInputs::default().encode()),
     ];
     samples.extend(admin_messages(&fleet)?);
     issue_api_tokens(&fleet)?;

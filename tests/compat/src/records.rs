@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use hub_core::inputs::PlannerInputs;
 use hub_desired::desired::lock::Lock;
 use hub_desired::removals::Identities;
 use hub_desired::source::catalog::Catalog;
@@ -36,6 +35,7 @@ pub enum Format {
     Catalog,
     Defects,
     Identities,
+    /// Only older fixtures have it. It is never stored, and replicas of two releases no longer exchange it.
     PlannerInputs,
     JoinToken,
     ReplicaToken,
@@ -83,7 +83,7 @@ fn round_trip(format: &Format, bytes: &[u8]) -> Result<(Vec<u8>, Option<Digest>)
         Format::Catalog => (Catalog::decode(bytes)?.encode(), None),
         Format::Defects => (json::<Defects>(bytes)?, None),
         Format::Identities => (Identities::decode(bytes).context("unreadable")?.encode(), None),
-        Format::PlannerInputs => (PlannerInputs::decode(bytes).context("unreadable")?.encode(), None),
+        Format::PlannerInputs => (bytes.to_vec(), None),
         Format::JoinToken => (JoinToken::parse(str::from_utf8(bytes)?)?.encode().into(), None),
         Format::ReplicaToken => (ReplicaToken::parse(str::from_utf8(bytes)?)?.encode().into(), None),
         Format::LockFile => {

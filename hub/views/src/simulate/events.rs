@@ -29,8 +29,8 @@ pub(super) struct Approval {
 
 pub(super) fn stages<'a>(context: &Context<'a>) -> Vec<Stage<'a>> {
     let mut all = Vec::from_iter(context.fleet.bundles().filter_map(|(name, _)| context.stage(name)));
-    let mut seen = std::collections::BTreeSet::new();
-    all.retain(|own| seen.insert(own.bundle.spec.home));
+    all.sort_by_key(|own| own.bundle.spec.home);
+    all.dedup_by_key(|own| own.bundle.spec.home);
     // A freeze or a window only delays a wave, so the waves' own state does not depend on them.
     let moment = Moment { now: context.now.now_secs, obstacles: &NoObstacles };
     let stages = all.into_iter().filter_map(|own| {

@@ -138,9 +138,9 @@ fn simulate_predicts_a_rollout() -> Result<()> {
     let baseline = simulate(&[])?;
     let output = String::from_utf8_lossy(&baseline.stderr).into_owned();
     ensure!(baseline.status.success() && output.contains("60 of 60 clusters updated"), "{output}");
-    let stopped = simulate(&["--fail", "edge-seoul-20"])?;
+    let stopped = simulate(&["--fail", "edge-berlin-20"])?;
     let events = String::from_utf8_lossy(&stopped.stdout).into_owned();
-    ensure!(stopped.status.code() == Some(1) && events.contains("edge-seoul-20 failed"), "{events}");
+    ensure!(stopped.status.code() == Some(1) && events.contains("edge-berlin-20 failed"), "{events}");
     // The seed determines which clusters are offline.
     let with_offline = |seed: &str| -> Result<(bool, String)> {
         let done = simulate(&["--offline", "20", "--seed", seed])?;
