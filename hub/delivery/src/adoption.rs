@@ -1,9 +1,11 @@
 //! Rule 10: a restore adopts, and asks. So does an application whose bundles come from others.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use hub_desired::goal::Pair;
 use hub_desired::removals::Identities;
+use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_releases::facts::{AppId, Cluster, Clusters, Site, Union, places};
 use hub_releases::rules::restore;
 use proto_model::Digest;
@@ -11,7 +13,7 @@ use proto_model::assign::Entry;
 use proto_model::delta::Recount;
 
 use crate::content::Renderer;
-use crate::facts::{Delivery, Pairs, Recounted, Status};
+use crate::facts::{BundleId, Delivery, Pairs, Recounted, Status};
 use crate::library::{BodyKind, Library};
 
 impl Delivery {
@@ -34,12 +36,23 @@ impl Delivery {
             }
         }
         for Recounted { bundle: name, run, permit, objects } in held {
-            let id = self.names.get(name).copied().unwrap_or_else(|| self.add_bundle(name));
+            let id = self.found_bundle(name);
             let entries = self.bundle_mut(id).entries.entry(name.clone()).or_default();
             entries.assign(cluster, *run);
             entries.issue(cluster, permit.clone(), 0);
             entries.listed.extend(objects.map(|objects| (cluster, objects)));
         }
+    }
+
+    /// Adds a bundle that only a spoke has named. Unless Git declares it, its removal has no waves: the hub does not know
+    /// its policy, and a person approves each deletion.
+    pub(crate) fn found_bundle(&mut self, name: &str) -> BundleId {
+        if let Some(id) = self.names.get(name) {
+            return *id;
+        }
+        let id = self.add_bundle(name);
+        self.bundle_mut(id).edit_spec(|spec| spec.policy = Arc::new(RolloutPolicySpec::single_wave()));
+        id
     }
 
     /// The next plan adopts the cluster's entries. If it has a bundle that the hub did not know, publish that source again.

@@ -5,7 +5,7 @@ use hub_releases::facts::{AppId, Clusters, Count, Metrics, Number, Secs, Shared,
 use hub_releases::reports;
 use serde::{Deserialize, Serialize};
 
-use crate::facts::journal::Gate;
+use crate::facts::journal::{Ending, Gate};
 use crate::facts::{Delivery, wave_of};
 
 /// The updated clusters of one wave or group, and their queries.
@@ -134,7 +134,8 @@ impl Delivery {
         let Some(rollout) = self.records[&measured.app].rollout(stage, measured.release) else { return };
         // The reason of a failure stays, and a breach outweighs missing data.
         let known = rollout.gate.as_ref();
-        let is_final = known.is_some_and(|gate| gate.is_breached) && !rollout.is_under_way();
+        let has_stopped = rollout.ending.as_ref().is_some_and(|ending| *ending != Ending::Completed);
+        let is_final = has_stopped && known.is_some_and(|gate| gate.is_breached);
         let is_other = known.is_some_and(|gate| gate.wave != wave);
         let gate = match verdict {
             _ if is_final || own.is_empty() => return,

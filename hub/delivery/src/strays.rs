@@ -70,7 +70,7 @@ impl Delivery {
     /// `objects` is the digest of the list that the spoke has sent.
     pub fn record_stray_bundle(&mut self, cluster: Cluster, name: &str, objects: Digest) {
         if self.may_be_stray(cluster, name) {
-            let id = self.names.get(name).copied().unwrap_or_else(|| self.add_bundle(name));
+            let id = self.found_bundle(name);
             let entries = self.bundle_mut(id).entries.entry(name.to_owned()).or_default();
             entries.listed.insert(cluster, objects);
             entries.generations.insert(cluster, 0);

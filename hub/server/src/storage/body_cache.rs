@@ -12,8 +12,6 @@ use hub_core::sync::session::Variants;
 use hub_delivery::facts::NO_VARIABLES;
 use hub_delivery::{Bodies, BodyKind, Made};
 use hub_desired::desired::VariantMeta;
-use hub_desired::goal::Pair;
-use hub_desired::removals::Identities;
 use hub_desired::source::catalog::Catalog;
 use hub_store::{Kind, Store, StoreError};
 use lru::LruCache;
@@ -54,7 +52,6 @@ pub(crate) struct BodyCache {
     variables: Cache<Digest, Arc<Variables>>,
     metas: Cache<Digest, Arc<VariantMeta>>,
     objects: Cache<Digest, Objects>,
-    identities: Cache<Pair, Arc<Identities>>,
     parts: Cache<(Digest, Option<Digest>), EncodeOnce>,
 }
 
@@ -73,7 +70,6 @@ impl BodyCache {
             variables: Cache::new(bytes),
             metas: Cache::new(bytes),
             objects: Cache::new(bytes),
-            identities: Cache::new(bytes),
             parts: Cache::new(limits::SHARED_PARTS_BYTES_MAX),
         }
     }
@@ -165,7 +161,6 @@ impl BodyCache {
         self.variables.evict_idle();
         self.metas.evict_idle();
         self.objects.evict_idle();
-        self.identities.evict_idle();
         self.parts.evict_idle();
     }
 
@@ -242,18 +237,6 @@ impl BodyCache {
             let crds = meta.objects.iter().filter_map(|one| one.crd.as_ref()).map(|crd| crd.definition.bytes());
             let bytes = meta.objects.iter().map(|one| 256 + one.uses.len() * 128).chain(crds).sum::<usize>();
             Some((Arc::new(meta), bytes))
-        })
-    }
-
-    /// The objects that a pair deploys.
-    pub(crate) fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        let meta = self.meta(&pair.variant)?;
-        // Most bundles use no variables in object names, so one entry serves the whole fleet.
-        let variables = if meta.binds_identities() { pair.variables } else { Digest::default() };
-        self.identities.get_or(Pair { variables, ..*pair }, || {
-            let out = meta.removals(&*self.variables(&pair.variables)?).ok()?;
-            let bytes = out.objects.len() * 192 + 128;
-            Some((Arc::new(out), bytes))
         })
     }
 

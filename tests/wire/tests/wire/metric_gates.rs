@@ -63,6 +63,16 @@ metadata: {{name: b}}
 
 const QUERY: &str = r#"max by (cluster) (error_ratio{cluster=~"${clusters}", app="${bundle}"})"#;
 
+/// The bundle is declared only once both clusters have joined, because a wave without clusters passes at once.
+fn start_joined(declared: &str) -> Result<Hub> {
+    let others = Vec::from_iter(declared.split("---\n").filter(|item| !item.contains("kind: Bundle"))).join("---\n");
+    let mut hub = Hub::start_with(&[("drover.yaml", &others)])?;
+    hub.fleet.join_all(&["a", "b"])?;
+    hub.fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
+    hub.commit("drover.yaml", declared)?;
+    Ok(hub)
+}
+
 fn wait_described(hub: &Hub, text: &str) -> Result<()> {
     wait_for(text, || Ok(hub.fleet.drover(&["rollout", "describe", "web"]).is_ok_and(|shown| shown.contains(text))))
 }
@@ -79,8 +89,7 @@ fn gate_holds_without_data_passes_within_bounds_and_rolls_back_a_breach() -> Res
             format!("error_ratio{{cluster=\"a\",app=\"web\"}} {ratio}\nerror_ratio{{cluster=\"b\",app=\"web\"}} 1\n");
     };
     let mistyped = declarations(prometheus.url(), &QUERY.replace("max by", "max bye"));
-    let mut hub = Hub::start_with(&[("drover.yaml", &mistyped), ("web/web.yaml", &config_map("web", "one"))])?;
-    hub.fleet.join_all(&["a", "b"])?;
+    let mut hub = start_joined(&mistyped)?;
     wait_described(&hub, "has no data: Prometheus refused the query")?;
 
     let fixed = hub.commit("drover.yaml", &declarations(prometheus.url(), QUERY))?;
@@ -149,10 +158,12 @@ fn partial_answer_holds_the_wave_but_a_remark_on_the_query_does_not() -> Result<
     let declared = declarations(&server.url(), QUERY);
     let mut hub = Hub::start_with(&[("drover.yaml", &declared), ("web/web.yaml", &config_map("web", "one"))])?;
     hub.fleet.join_all(&["a", "b"])?;
-    wait_described(&hub, "has no data: the answer is incomplete (receive series from store c: connection refused)")?;
+    // The release had finished before the clusters joined, so the gate holds `b` as an untried change.
+    let wait_held = |text: &str| wait_for(text, || Ok(hub.fleet.drover(&["explain", "b", "web"])?.contains(text)));
+    wait_held("has no data: the answer is incomplete (receive series from store c: connection refused)")?;
     assert_eq!(server.about("")[0].parameters("partial_response"), ["false"]);
     *extra.lock() = r#""isPartial": true, "warnings": null"#;
-    wait_described(&hub, "has no data: the answer is incomplete (isPartial is set)")?;
+    wait_held("has no data: the answer is incomplete (isPartial is set)")?;
     *extra.lock() = r#""isPartial": false, "warnings": ["PromQL info: metric might not be a counter",
         "PromQL warning: quantile value should be between 0 and 1", "2 more annotations omitted"]"#;
     expect(&hub, &format!("wait --commit {} --timeout 1m", hub.head()?), 0, "succeeded").map(drop)
