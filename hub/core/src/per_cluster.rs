@@ -140,6 +140,8 @@ pub struct PerClusterPlan<'a> {
     missing: Vec<RenderInput>,
     /// With the progress to show.
     held: Vec<(String, Option<String>)>,
+    /// The refusals that stay while a new leader repeats their checks.
+    refusals: Vec<(String, u32, Pair)>,
 }
 
 /// How a goal differs from the published one. A withheld cluster shows neither that the chart renders nor that it has changed.
@@ -154,7 +156,7 @@ struct Comparison {
 impl<'a> PerClusterPlan<'a> {
     #[must_use]
     pub fn new(fleet: &'a Fleet, inputs: Inputs<'a>) -> Self {
-        Self { inputs, fleet, missing: Vec::new(), held: Vec::new() }
+        Self { inputs, fleet, missing: Vec::new(), held: Vec::new(), refusals: Vec::new() }
     }
 
     /// `per_cluster` is that of the goals from which `desired` was made.
@@ -163,6 +165,9 @@ impl<'a> PerClusterPlan<'a> {
             return;
         }
         let has_cached = self.request(desired, &per_cluster.unrendered);
+        if per_cluster.has_late_checks && !desired.inputs.is_edited {
+            self.keep_refusals(name, desired);
+        }
         let Comparison { total, pending, is_changed, displaces_content } = self.compare(name, desired, per_cluster);
         // A new comment or Helm version renders every cluster again, and must not start a rollout.
         let may_be_unchanged = displaces_content && !is_changed;
@@ -175,15 +180,27 @@ impl<'a> PerClusterPlan<'a> {
     }
 
     /// Adds the requests and holds to the goals.
-    pub fn finish<B>(self, goals: &mut Goals<B>) {
+    pub fn finish(self, goals: &mut Goals<Desired>) {
         let catalog = self.inputs.catalog;
         goals.missing.extend(self.missing);
+        for (name, cluster, refusal) in self.refusals {
+            goals.bundles.get_mut(&name).into_iter().for_each(|desired| desired.wanted.put(cluster, Some(refusal)));
+        }
         for (name, progress) in self.held {
             if let Some((item, progress)) = catalog.bundles.get(&name).zip(progress) {
                 let defect = item.defect("spec.render", format!("{STILL_RENDERING}: {progress}"));
                 goals.defects.push(defect.with_reason(DefectReason::Rendering).with_held_bundle(&name));
             }
             goals.hold_for_rendering(name, catalog);
+        }
+    }
+
+    fn keep_refusals(&mut self, name: &str, desired: &Desired) {
+        let Some(bundle) = self.fleet.bundle(name) else { return };
+        for cluster in bundle.wanted.differences(&desired.wanted) {
+            let is_pending = desired.wanted.get(cluster).is_some_and(|pair| pair.is_pending());
+            let refusal = bundle.wanted.get(cluster).filter(|old| is_pending && is_refusal(old));
+            self.refusals.extend(refusal.map(|old| (name.to_owned(), cluster, old)));
         }
     }
 
@@ -200,9 +217,10 @@ impl<'a> PerClusterPlan<'a> {
             found.total += 1;
             if pair.is_pending() {
                 found.pending += 1;
-                // A new leader repeats the failed checks, which is no change either.
+                // An edit may leave a refusal as it is too.
+                let is_checked_again = per_cluster.has_late_checks && desired.inputs.is_edited;
                 found.displaces_content |=
-                    old.is_some_and(|old| !old.is_withheld() || per_cluster.has_late_checks && is_refusal(&old));
+                    old.is_some_and(|old| !old.is_withheld() || is_checked_again && is_refusal(&old));
             } else {
                 found.is_changed |= old.is_some_and(|old| old != pair) && !promised.contains(cluster);
             }
