@@ -283,3 +283,14 @@ fn a_commit_whose_release_is_forgotten_is_unknown() {
     }
     expect(&hub, &first, Unknown, "older than the bundle's history");
 }
+
+#[test]
+fn a_rename_needs_no_rollout() {
+    let (mut hub, first) = start(AT_ONCE);
+    let mut renamed = hub.goals.bundles.remove(WEB).unwrap();
+    renamed.replaces = vec![WEB.into()];
+    hub.goals.bundles.insert("main/shop".into(), renamed);
+    let commit = hub.commit();
+    assert_eq!(expect(&hub, &commit, Succeeded, "").deployments, 3);
+    expect(&hub, &first, Succeeded, "");
+}

@@ -86,12 +86,11 @@ impl<'a> Applied<'a> {
         let BundleStage { delivery, bundle, app, .. } = self.stage;
         let (pair, commit) = (bundle.running(cluster)?.1.pair(cluster)?, delivery.assigned_commit(bundle, cluster));
         // The rules can have moved on, while the entry waits for another bundle of the application.
-        let chart = self.stage.place(cluster).and_then(|place| {
-            let versions = [&app.deployments.runs, &app.deployments.previous].map(|column| column.key_of(place));
-            let mut all = versions.into_iter().flatten().filter_map(|version| self.deployed(*version, place));
-            Some(all.find(|own| Some(own.pair) == bundle.released(cluster))?.chart)
-        });
-        Some(Deployed { pair, commit: commit.unwrap_or_default(), chart: chart.unwrap_or_default() })
+        let is_behind = bundle.unassigned.get(&()).contains(cluster);
+        let versions = if is_behind { &app.deployments.previous } else { &app.deployments.runs };
+        let own = self.stage.place(cluster).and_then(|place| self.deployed(*versions.key_of(place)?, place));
+        let commit = commit.or(own.map(|own| own.commit)).unwrap_or_default();
+        Some(Deployed { pair, commit, chart: own.map_or("", |own| own.chart) })
     }
 
     fn earlier(&self, place: Cluster) -> Option<Version> {
