@@ -14,7 +14,11 @@ impl Delivery {
         let place = places::find(app.deployments.stage.get(&home.stage), cluster)?;
         let running = app.deployments.runs.key_of(place).and_then(|version| version.release);
         let earlier = app.releases.iter().rev().filter(|release| running.is_none_or(|own| release.number <= own));
-        let mut compared = earlier.map(|release| (release.number, bundle.goal(release.content, place) == Some(pair)));
+        // A rename rewrites the newest release in place, so its goal can differ from the entry that it has brought.
+        let followed = running.filter(|_| !bundle.unassigned.get(&()).contains(cluster));
+        let mut compared = earlier.map(|release| {
+            (release.number, followed == Some(release.number) || bundle.goal(release.content, place) == Some(pair))
+        });
         let (newest, _) = compared.find(|(_, is_same)| *is_same)?;
         let oldest = compared.take_while(|(_, is_same)| *is_same).last().map_or(newest, |(number, _)| number);
         Some(&self.records[&home.app].releases.get(&oldest)?.commit)
