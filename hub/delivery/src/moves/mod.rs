@@ -10,14 +10,18 @@
 //! | `guard` | Holds the steps that delete too much. A rollback leaves those objects instead |
 //! | `assign` | Orders the steps within an application, and writes entries and permits |
 //! | `fit` | Adapts the other bundles of the cluster: they let go of adopted objects, and follow renames |
+//! | `restage` | Moves a cluster to the bundles of its new stage, if only their names differ |
+//! | `unchanged` | Keeps the reports on an entry that is issued again as it was |
 //!
 //! **Invariant:** an object that Git's head gives another bundle of the cluster is never deleted.
 
 mod assign;
 mod fit;
 mod guard;
+mod restage;
 mod scene;
 mod steps;
+mod unchanged;
 
 pub(crate) use scene::Scene;
 pub use steps::Doubt;

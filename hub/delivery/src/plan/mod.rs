@@ -35,8 +35,10 @@ impl Delivery {
         });
         let backfills = backfills.collect();
         self.follow(rules);
+        let before = self.clone();
         let changed = self.rules.applications.ids().into_iter().map(|app| self.assign(library, now, app)).union();
         self.fit(library, now, &changed);
+        self.keep_unchanged(&before, &changed);
         self.expect_return(&now.leaving);
         self.drop_departed();
         Plan { wake_at: plan.wake_at.into_iter().chain(deadline).min(), backfills }
@@ -54,6 +56,7 @@ impl Delivery {
         self.expire_deletions(now);
         let deadlines = self.rules.applications.ids().into_iter().filter_map(|app| {
             self.analyse(library, app);
+            self.restage(app, now);
             self.judge(app, now)
         });
         deadlines.min()

@@ -197,7 +197,10 @@ impl Scope<'_> {
         let Some((number, index)) = done.release.zip(done.wave) else { return Ok(Preview::default()) };
         let (stage, release) = (self.stage, &self.stage.app.releases[number]);
         let waves = released_waves(BundleStage::by_id(after.delivery(), stage.id).unwrap_or(stage), number, index);
-        let moves = Moves::forward(stage, release, &(waves.iter().map(|wave| &wave.clusters).union() & &self.among));
+        // A cluster that has not joined is in no wave yet, and gets the release when it joins.
+        let unjoined = stage.places() - stage.managed() - places::within(stage.places(), &self.cx.now.observing);
+        let among = (waves.iter().map(|wave| &wave.clusters).union() | unjoined) & &self.among;
+        let moves = Moves::forward(stage, release, &among);
         let mut preview = self.forward(release, &moves);
         let changing = moves.places();
         let waves = waves

@@ -165,9 +165,12 @@ fn a_release_that_only_a_lab_has_run_needs_the_approval_when_its_targets_widen()
     let first = fleet.repo.commit("Deploy to the lab")?;
     fleet.start_hub()?;
     fleet.join_all(&["a", "lab"])?;
-    names.iter().try_for_each(|name| wait_rollout(&fleet, name, &first, "succeeded").map(drop))?;
+    // A wave without clusters needs its approval too.
+    for name in names {
+        wait_rollout(&fleet, name, &first, if name == "switched" { "succeeded" } else { "awaiting_approval" })?;
+    }
     write(&fleet, "pinned", 2)?;
-    wait_rollout(&fleet, "pinned", &fleet.repo.commit("Update the lab")?, "succeeded")?;
+    wait_rollout(&fleet, "pinned", &fleet.repo.commit("Update the lab")?, "awaiting_approval")?;
     fleet.drover(&["rollback", "pinned"])?;
 
     declare(&fleet, "")?;

@@ -121,8 +121,7 @@ fn operator_actions_control_a_rollout_from_canary_to_rollback() -> Result<()> {
     let (hub, first) = start()?;
     let status = hub.fleet.status()?;
     let hold = &bundle(&status, "c", "main/web").context("c has no bundle")?["hold"];
-    ensure!(hold["kind"] == "wave" && hold["wave"] == "rest, us" && hold["blocking_wave"] == "rest, eu", "{hold}");
-    ensure!(hold["blocking_wave"] == "rest, eu", "{hold}");
+    ensure!(hold["kind"] == "approval" && hold["wave"] == "rest, us", "{hold}");
     operate(&hub, &["rollout", "approve"])?;
     operate(&hub, &["rollout", "expedite"])?;
     wait(&hub, "web", "done", 3)?;

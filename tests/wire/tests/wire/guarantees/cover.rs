@@ -14,7 +14,10 @@ fn changed_override_gets_a_canary_until_a_rollout_has_completed() -> Result<()> 
     let bundle = single(&format!("variables: {{size: {{default: none}}}}, overrides: [{}]", overrides.join(", ")));
     let shop =
         Shop::new(&bundle)?.start("waves: [{name: canary, take: 1, cover: []}, {name: rest, approval: required}]")?;
-    shop.push()?;
+    // The first release with `cover` has nothing to compare its overrides with.
+    shop.release("1 with cover")?;
+    shop.approve("web")?;
+    shop.finish()?;
     let updated_by = |version: &str| -> Result<Vec<&str>> {
         shop.release(version)?;
         shop.await_approval("web")?;
@@ -41,7 +44,7 @@ fn changed_override_gets_a_canary_until_a_rollout_has_completed() -> Result<()> 
     shop.release("4")?;
     // After an abort, a newer release waits for a person.
     shop.run("rollback web --unpin")?;
-    ensure!(updated_by("4")? == covered);
+    ensure!(updated_by("4 again")? == covered);
     shop.approve("web")?;
     shop.finish()?;
     ensure!(updated_by("5")? == taken);

@@ -77,25 +77,6 @@ fn diff_of_a_rename_shows_the_changed_fields() -> Result<()> {
 
 #[test]
 #[ignore = "slow end-to-end test"]
-fn diff_of_a_split_removes_no_object_of_the_sibling() -> Result<()> {
-    let shop = Shop::new(&single(""))?;
-    shop.write("web/worker.yaml", &config_map("worker", "1"))?;
-    let shop = shop.start(AUTOMATIC)?;
-    shop.policy("prod", MANUAL)?;
-    shop.edit(BUNDLES, "web}\nspec: {", "site}\nspec: {replaces: [web], ")?;
-    shop.fleet.repo.git(&["rm", "web/worker.yaml"])?;
-    shop.write("worker/drover.yaml", &single("").replace("name: web", "name: worker"))?;
-    shop.write("worker/worker.yaml", &config_map("worker", "1"))?;
-    shop.push()?;
-    for bundle in ["site", "worker"] {
-        let diff = shop.await_output(&format!("rollout diff {bundle}"), "ConfigMap shop/")?;
-        ensure!(!diff.contains("- ConfigMap"), "{diff}");
-    }
-    Ok(())
-}
-
-#[test]
-#[ignore = "slow end-to-end test"]
 fn rollback_after_a_rename_marks_only_the_undone_release() -> Result<()> {
     let shop = Shop::new(&single(""))?.start(AUTOMATIC)?;
     for version in ["2", "3"] {

@@ -22,7 +22,7 @@ pub(super) const BUNDLES: &str = "web/drover.yaml";
 pub(super) const AUTOMATIC: &str = "waves: [{name: all}], onFailure: rollback";
 pub(super) const MANUAL: &str = "waves: [{name: canary, take: 1, approval: required}, {name: rest}]";
 pub(super) const DEV_FIRST: &str =
-    "waves: [{name: dev, selector: {matchLabels: {env: dev}}}, {name: stores, approval: required}]";
+    "waves: [{name: dev, selector: {matchLabels: {env: dev}}, soak: 0s}, {name: stores, approval: required}]";
 
 /// A chart's template that has one generated value in two places.
 pub(super) const SECRET: &str = "{{- $password := randAlphaNum 12 }}\napiVersion: v1\nkind: Secret\nmetadata: {name: db}\n\

@@ -72,7 +72,7 @@ fn commit_that_was_reverted_among_other_changes_is_not_started_by_an_approval() 
 
 #[test]
 #[ignore = "slow end-to-end test"]
-fn revert_that_has_passed_the_earlier_stage_leaves_nothing_to_approve() -> Result<()> {
+fn revert_that_has_passed_the_earlier_stage_leaves_nothing_to_deploy() -> Result<()> {
     let shop = Shop::pipeline(MANUAL)?;
     shop.release("2")?;
     shop.await_approval("web-prod")?;
@@ -80,7 +80,7 @@ fn revert_that_has_passed_the_earlier_stage_leaves_nothing_to_approve() -> Resul
     shop.reaches(&["dev"], "1")?;
     shop.finish()?;
     let answer = shop.output("rollout approve web-prod")?;
-    ensure!(answer.contains("no wave of main/web-prod is waiting for approval"), "{answer}");
+    ensure!(answer.contains("changes no cluster"), "{answer}");
     shop.keeps(&STORES, "1")
 }
 
@@ -107,7 +107,7 @@ fn aborted_release_stays_out_when_its_bundle_is_renamed() -> Result<()> {
     shop.policy("prod", AUTOMATIC)?;
     shop.edit(BUNDLES, "web}\nspec: {", "front}\nspec: {replaces: [web], ")?;
     shop.push()?;
-    shop.await_output("rollout list", "`drover rollout retry main/front`")?;
+    shop.await_output("explain s1", "`drover rollout retry main/front`")?;
     shop.keeps(&STORES, "1")?;
     shop.run("rollout retry front")?;
     shop.reaches(&STORES, "2")
@@ -123,11 +123,13 @@ fn aborted_release_stays_out_beside_another_image_and_without_waves() -> Result<
     shop.write("web/templates/proxy.yaml", &config_map("proxy", "2"))?;
     let image = format!("registry.example.com/proxy:2@sha256:{}", "0".repeat(64));
     let commit = shop.fleet.repo.commit(&format!("Update proxy\n\nDrover-Image: proxy {image}"))?;
-    shop.await_output("rollout describe web -o json", &commit)?;
+    shop.await_output("rollout describe web", &commit[..8])?;
     shop.policy("prod", "waves: [{}]")?;
     shop.push()?;
     shop.keeps(&STORES, "1")?;
     shop.run("rollout retry web")?;
+    // The release keeps the policy that it was made with.
+    shop.approve("web")?;
     shop.reaches(&STORES, "2")
 }
 
