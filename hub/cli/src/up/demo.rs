@@ -34,6 +34,8 @@ const CONFIG_FILE: &str = "storefront/config.yaml";
 const BUNDLE_FILE: &str = "storefront/drover.yaml";
 /// The domain is reserved, so no node can pull from it.
 const BAD_REGISTRY: &str = "registry.invalid";
+/// The image mirror of the stores with `hardware: pi`, which does not exist either.
+const BAD_MIRROR: &str = "mirror.invalid";
 /// The example starts without the approval, because its first install would wait for it too.
 const APPROVAL: (&str, &str) = ("{tier: dc}}, maxConcurrent: 1}", "{tier: dc}}, maxConcurrent: 1, approval: required}");
 const MINOR_VERSION: &str = "1.27";
@@ -75,6 +77,24 @@ pub(super) fn hint(repository: &Path, program: &Path, context: &Path) -> Option<
 
 pub(super) fn is_example(repository: &Path) -> bool {
     [POLICY_FILE, DEPLOYMENT_FILE, CONFIG_FILE].iter().all(|file| repository.join(file).is_file())
+}
+
+/// Gives the example's stores an image mirror from which nothing is pulled yet. A wrong value that is new would reach only one store,
+/// so the hardware story needs one that the stores have had all along.
+pub(super) fn add_mirrors(repository: &Path) -> Result<()> {
+    let file = repository.join(BUNDLE_FILE);
+    let Some(text) = fs::read_to_string(&file).ok().filter(|_| is_example(repository)) else { return Ok(()) };
+    let production = "    registry: {default: docker.io/nginxinc}\n";
+    let text = text
+        .replace("registry: docker.io/nginxinc}", "registry: docker.io/nginxinc, mirror: docker.io/nginxinc}")
+        .replace(production, &format!("{production}    mirror: {{default: docker.io/nginxinc}}\n"))
+        .replace("variables: {replicas: 1}", &format!("variables: {{replicas: 1, mirror: {BAD_MIRROR}}}"));
+    fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
+    // A variable that no object uses is not deployed, and so never tried.
+    let file = repository.join(CONFIG_FILE);
+    let text = fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text = text.replace("    log.level=", "    image.mirror=${mirror}\n    log.level=");
+    fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// Whether the stories work: each of the storefront's clusters is connected and has reported on a release.
@@ -148,7 +168,7 @@ impl Demo {
 
     async fn release(&mut self) -> Result<()> {
         let commit = self.ship(Story::Release).await?;
-        let rollout = self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
+        let rollout = self.follow(BUNDLE, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
         say(&format!(
             "{} stores run the release. The wave \"online\" waits for `drover rollout approve storefront`.",
             healthy(&rollout)
@@ -157,19 +177,21 @@ impl Demo {
     }
 
     async fn break_canary(&mut self) -> Result<()> {
-        let commit = self.ship(Story::Break).await?;
-        self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "rolled_back")).await?;
+        self.ship(Story::Break).await?;
+        // A rollback shows the commit that it returns to. That of a person is from before this story.
+        self.follow(BUNDLE, |rollout| rollout.status_or_state() == "rolled_back" && rollout.pinned.is_none()).await?;
         say("Only the canary got this release. Git still has it; `drover demo release` commits a fix.")
     }
 
     async fn break_hardware(&mut self) -> Result<()> {
-        ensure!(self.has_staging, "this example is from an older Drover\nrun `drover up` with a new --dir");
+        let has_mirrors = fs::read_to_string(self.fleet.source().join(BUNDLE_FILE)).is_ok_and(|text| text.contains(BAD_MIRROR));
+        ensure!(has_mirrors, "this example is from an older Drover\nrun `drover up` with a new --dir");
         let commit = self.ship(Story::Hardware).await?;
         // The hint compares the failed stores with the healthy ones, so all must have reported.
         let has_ended = |rollout: &Rollout| {
             has_status(rollout, &commit, "failed") && rollout.waves.iter().all(|wave| wave.updating == 0)
         };
-        let rollout = self.follow(BUNDLE, &commit, has_ended).await?;
+        let rollout = self.follow(BUNDLE, has_ended).await?;
         let filter = Filter { bundles: vec![rollout.bundle], ..Filter::default() };
         for hint in
             summary::errors_with_hints(&mut self.client, &filter).await?.into_iter().filter_map(|error| error.hint)
@@ -187,11 +209,11 @@ impl Demo {
         say(&format!("Stopping the spoke of {OFFLINE_STORE}. A rollout waits a minute for it, and then goes on."))?;
         self.await_connection(false).await?;
         let commit = self.ship(Story::Outage).await?;
-        let before = self.follow(BUNDLE, &commit, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
+        let before = self.follow(BUNDLE, |rollout| has_status(rollout, &commit, "awaiting_approval")).await?;
         say(&format!("Starting the spoke of {OFFLINE_STORE} again.\n"))?;
         drop(outage);
         self.await_connection(true).await?;
-        self.follow(BUNDLE, &commit, |rollout| healthy(rollout) > healthy(&before)).await?;
+        self.follow(BUNDLE, |rollout| healthy(rollout) > healthy(&before)).await?;
         say(&format!("{OFFLINE_STORE} has caught up."))
     }
 
@@ -221,7 +243,7 @@ impl Demo {
             Story::Release => "",
             Story::Break => " with a wrong registry for the stores",
             Story::Outage => " during an outage",
-            Story::Hardware => " with a wrong registry for some stores",
+            Story::Hardware => " from the stores' image mirrors",
         };
         let message = format!("Release {MINOR_VERSION}.{number}{detail}");
         self.example.git(&["commit", "--quiet", "--all", "--message", &message])?;
@@ -232,7 +254,7 @@ impl Demo {
             shell_quote(&source)
         ))?;
         if self.has_staging {
-            self.follow(STAGING, &commit, |rollout| has_status(rollout, &commit, "succeeded")).await?;
+            self.follow(STAGING, |rollout| has_status(rollout, &commit, "succeeded")).await?;
         }
         Ok(commit)
     }
@@ -242,6 +264,7 @@ impl Demo {
         let source = self.fleet.source();
         let read = |file: &str| fs::read_to_string(source.join(file)).with_context(|| format!("cannot read {file}"));
         let registry = match story {
+            Story::Hardware => "${mirror}",
             _ if self.has_staging => "${registry}",
             Story::Break => BAD_REGISTRY,
             _ => "docker.io/nginxinc",
@@ -261,8 +284,8 @@ impl Demo {
         Ok(())
     }
 
-    /// Shows the progress of the commit's rollout until it is as expected, and then its description.
-    async fn follow(&mut self, bundle: &str, commit: &str, is_expected: impl Fn(&Rollout) -> bool) -> Result<Rollout> {
+    /// Shows the progress of the bundle's rollout until it is as expected, and then its description.
+    async fn follow(&mut self, bundle: &str, is_expected: impl Fn(&Rollout) -> bool) -> Result<Rollout> {
         let mut poller = Poller::new(Some(STEP_TIMEOUT));
         let mut screen = Screen::for_stdout();
         loop {
@@ -279,10 +302,6 @@ impl Demo {
                     screen.print(&format!(
                         "Removed the pin of your rollback, as `drover rollback {bundle} --unpin` does.\n\n"
                     ))?;
-                } else if poller.ask(Box::pin(self.supersede(&rollout, commit))).await? == Some(true) {
-                    screen.print(&format!(
-                        "Replaced the unfinished release, as `drover rollout supersede {bundle}` does.\n\n"
-                    ))?;
                 } else if matches!(rollout.status_or_state(), "running" | "rolling_back" | "paused" | "blocked") {
                     let wait = poller.ask(Box::pin(self.countdown(&rollout))).await?.flatten();
                     if screen.is_live() {
@@ -294,17 +313,6 @@ impl Demo {
             }
             ensure!(poller.pause().await, "the rollout took another course\nsee `drover rollout describe {bundle}`");
         }
-    }
-
-    /// Starts the commit in place of an unfinished release, which a stage never does by itself. Returns
-    /// whether it did.
-    async fn supersede(&mut self, rollout: &Rollout, commit: &str) -> Result<bool, Error> {
-        let stages = self.client.stages().await?.stages;
-        let is_next = stages.iter().any(|stage| stage.bundle == rollout.bundle && stage.next_commit == commit);
-        if !is_next || !matches!(rollout.status_or_state(), "awaiting_approval" | "running") {
-            return Ok(false);
-        }
-        self.steer(rollout, Order::Supersede).await
     }
 
     /// Returns whether the hub accepted the order.
@@ -366,12 +374,10 @@ fn policy(text: &str, story: Story) -> Result<String> {
 fn with_fault(bundles: &str, story: Story) -> String {
     let text: String =
         bundles.lines().filter(|line| !line.contains(BAD_REGISTRY)).flat_map(|line| [line, "\n"]).collect();
-    let label = match story {
-        Story::Release | Story::Outage => return text,
-        Story::Break => "tier: store",
-        Story::Hardware => "hardware: pi",
-    };
-    format!("{text}  - {{selector: {{matchLabels: {{{label}}}}}, variables: {{registry: {BAD_REGISTRY}}}}}\n")
+    if story != Story::Break {
+        return text;
+    }
+    format!("{text}  - {{selector: {{matchLabels: {{tier: store}}}}, variables: {{registry: {BAD_REGISTRY}}}}}\n")
 }
 
 /// Replaces the value on each line of YAML that has this key.

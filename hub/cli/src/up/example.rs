@@ -60,6 +60,7 @@ impl Example {
                 "The chart {CHART_BUNDLE:?} is left out. To get it, install Helm (https://helm.sh) and start a new demo."
             ));
         }
+        demo::add_mirrors(repository)?;
         // Build the repository in `.git.new` and rename it last, so that an interrupted run leaves no partial `.git`.
         let git_dir = format!("--separate-git-dir={}", repository.join(".git.new").display());
         example.git(&["init", "--quiet", "--initial-branch", BRANCH, &git_dir])?;

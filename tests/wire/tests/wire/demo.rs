@@ -13,7 +13,7 @@ const CONFIG: &str = "cm/storefront";
 const DEPLOYMENT: &str = "deployment/storefront";
 const PI_STORES: [&str; 4] = ["store-denver", "store-kyoto", "store-lyon", "store-quito"];
 const GOOD_IMAGE: &str = "docker.io/nginxinc/nginx-unprivileged";
-const BAD_IMAGE: &str = "registry.invalid/nginx-unprivileged";
+const BAD_IMAGE: &str = "mirror.invalid/nginx-unprivileged";
 /// A part of the cause of both demo failures.
 const CAUSE: &str = "cannot pull";
 
@@ -75,8 +75,9 @@ fn one_kind_of_store_breaks_and_recovers_without_helm() -> Result<()> {
     for version in ["1.27.1", "1.27.2"] {
         let output = workspace.text(&["demo", "hardware"])?;
         ensure!(output.contains("4 of 4 with hardware=pi fail, 0 of 5 others"), "{output}");
-        runs("store-quito", &format!("registry.invalid/nginx-unprivileged:{version}"))?;
-        runs("store-osaka", &format!("docker.io/nginxinc/nginx-unprivileged:{version}"))?;
+        runs("store-quito", &format!("{BAD_IMAGE}:{version}"))?;
+        // The second time, the stores that work wait for those that are broken.
+        runs("store-osaka", "docker.io/nginxinc/nginx-unprivileged:1.27.1")?;
     }
     let output = workspace.text(&["demo", "break"])?;
     ensure!(output.contains("Not healthy: store-denver, store-kyoto, store-lyon, store-quito."), "{output}");
@@ -131,9 +132,9 @@ impl Newcomer {
         Ok(text)
     }
 
-    /// Runs the first command in `text` that starts like this.
+    /// Runs the last command in `text` that starts like this. An earlier one can be about an earlier release.
     fn follow(&mut self, text: &str, start: &str) -> Result<String> {
-        let command = commands(text).find(|command| command.starts_with(start));
+        let command = commands(text).filter(|command| command.starts_with(start)).last();
         self.run(command.with_context(|| format!("`{start}` is not suggested: {text}"))?)
     }
 
@@ -189,7 +190,7 @@ fn after_the_four_stories_two_commands_find_and_undo_the_failure() -> Result<()>
     check_views_of_the_failure(&mut user)?;
 
     let found = user.run("drover status --unhealthy")?;
-    for part in PI_STORES.into_iter().chain([CAUSE, "hardware=pi", "by Drover example: Release 1.27.4 with a wrong"]) {
+    for part in PI_STORES.into_iter().chain([CAUSE, "hardware=pi", "by Drover example: Release 1.27.4 from the stores"]) {
         ensure!(found.contains(part), "{part}: {found}");
     }
     let undone = user.follow(&found, "drover rollback")?;
@@ -221,7 +222,7 @@ fn follow_the_other_suggestions(user: &mut Newcomer, stores: &[&str]) -> Result<
     user.follow(&failed, "drover rollout resume")?;
     user.await_status("awaiting_approval")?;
     let retried = user.follow(&failed, "drover rollout retry")?;
-    ensure!(retried.contains("set a new deadline for 4 clusters"), "{retried}");
+    ensure!(retried.contains("trying again in 4 clusters"), "{retried}");
     user.runs(&PI_STORES, BAD_IMAGE, 5)?;
     user.runs(&["dc-frankfurt"], GOOD_IMAGE, 0)?;
 
