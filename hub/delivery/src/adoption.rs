@@ -28,6 +28,18 @@ impl Delivery {
         }
     }
 
+    /// Holds a new application if the lost hub may have known it, and stopped it. `before` is the state before the publish.
+    pub(crate) fn hold_if_restored(&mut self, before: &Self, source: &str, id: AppId) {
+        let mut unread = before.rules.applications.iter().filter(|app| app.header.first_release > 0 && app.live().is_empty());
+        if before.rules.awaits_resume
+            || unread.any(|app| before.members(app.id).any(|(_, bundle)| bundle.spec.source() == source))
+        {
+            let own = self.app(id).deployments.stage.all();
+            let managed = places::within(&own, &places::clusters_of(self.rules.sites.get(&Site::Managed)));
+            self.rules.applications[id].deployments.unconfirmed.add((), &managed);
+        }
+    }
+
     /// Takes a spoke's word for the entries that differ from the hub's. [`Self::finish_resync`] must follow the last call.
     pub fn resync(&mut self, cluster: Cluster, held: &[Recounted], gone: &[String]) {
         for name in gone {

@@ -123,8 +123,10 @@ impl Delivery {
 }
 
 fn unshelve(entries: &mut Entries, now: &Circumstances, cluster: Cluster, pair: Pair) {
+    // A spoke does not report again on an entry that has not changed.
+    let unchanged = entries.generations.get(&cluster).copied().filter(|_| entries.pair(cluster) == Some(pair));
     let listed = entries.listed.get(&cluster).copied();
     entries.assign(cluster, Some(pair));
     entries.listed.extend(listed.map(|objects| (cluster, objects)));
-    entries.issue(cluster, entries.permit(cluster), now.next_generation(cluster));
+    entries.issue(cluster, entries.permit(cluster), unchanged.unwrap_or_else(|| now.next_generation(cluster)));
 }

@@ -92,3 +92,12 @@ fn a_rename_since_the_backup_keeps_the_objects() {
     fleet.write("shop/web.yaml", yaml::deployment("web", "3")).push().settle();
     assert_eq!([fleet.histories("web"), fleet.bundles()], ["1,2,3 1,2,3 1,2,3", "shop shop shop"]);
 }
+
+#[test]
+fn a_bundle_that_is_newer_than_the_backup_waits_also_if_git_is_read_after_the_reports() {
+    let mut fleet = web("");
+    let backup = fleet.log().backup();
+    fleet.restore(&backup).settle().bundle("db", "").image("db", "1").push().resume_hub().settle();
+    assert_eq!((&*fleet.tags("db"), fleet.hold("db", "a")), ("- - -", Some(Hold::Recovery)));
+    assert_eq!(fleet.command("db", &Verb::Resume).settle().tags("db"), "1 1 1");
+}

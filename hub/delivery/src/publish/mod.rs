@@ -53,6 +53,9 @@ impl Delivery {
                 let clusters = places::clusters_of(&self.app(app).deployments.stage.all());
                 self.adopt(library, app, &clusters, &before.unfinished(&self.records[&app].members));
             }
+            if is_fresh {
+                self.hold_if_restored(&before, head.source, app);
+            }
             self.declare(library, app, head.labels);
             self.analyse(library, app);
             let is_removed =
