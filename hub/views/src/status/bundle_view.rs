@@ -86,7 +86,9 @@ impl ClusterBundle<'_> {
         let suspensions =
             suspension::of_bundle(context.fleet, (cluster, name), self.has(Status::Suspended), report.as_deref());
         // A site that has undone its entry runs the content before it.
-        let is_up_to_date = assigned.is_some() && assigned == goal && !self.has(Status::CutOff);
+        let is_up_to_date = assigned.is_some()
+            && !self.has(Status::CutOff)
+            && (assigned == goal || context.renamed(name).contains(number));
         let deletions = if self.has(Status::KeptObjects) { context.held_deletions(name) } else { Default::default() };
         let kept = guard_hold::in_cluster(&deletions, number).filter(|held| held.content.is_none());
         let is_unconfirmed = || {
@@ -100,7 +102,7 @@ impl ClusterBundle<'_> {
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
             kept_objects: kept.into_iter().flat_map(|held| &held.objects).map(ToString::to_string).collect(),
-            may_be_rolled_back: assigned.is_some() && assigned != goal && is_unconfirmed() == Some(true),
+            may_be_rolled_back: assigned.is_some() && !is_up_to_date && is_unconfirmed() == Some(true),
             suspensions,
             failing: None,
             report,

@@ -96,7 +96,7 @@ fn newest_commit<'a>(context: &Context<'a>, target: &ClusterBundle<'_>) -> Optio
     if context.defect(target.name).is_some() {
         return context.delivery().assigned_commit(context.fleet.bundle(target.name)?, number);
     }
-    if bundle.wanted.get(number) == Some(assigned) {
+    if bundle.wanted.get(number) == Some(assigned) || context.renamed(target.name).contains(number) {
         return heads.last().map(|(_, commit)| commit.as_str());
     }
     let stage = context.stage(target.name)?;

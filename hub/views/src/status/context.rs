@@ -15,7 +15,7 @@ use hub_releases::rules::holds::Hold;
 use hub_releases::{Waiting, WaveReport};
 use proto_model::Report;
 
-use super::bundle_stage::{BundleStage, entry_of};
+use super::bundle_stage::{BundleStage, entry_of, renamed_only};
 use super::hold_kind::HoldGroup;
 use super::replica::{Defect, StatusSource, defects};
 
@@ -33,6 +33,7 @@ pub struct Context<'a> {
     deletions: RefCell<BTreeMap<String, Rc<[HeldDeletion]>>>,
     groups: RefCell<BTreeMap<String, Rc<[HoldGroup]>>>,
     waves: RefCell<BTreeMap<(String, Number), Rc<[WaveReport]>>>,
+    renamed: RefCell<BTreeMap<String, Rc<Clusters>>>,
     suspects: RefCell<BTreeMap<AppId, Rc<Suspects>>>,
     defects: OnceCell<BTreeMap<String, Defect>>,
 }
@@ -62,6 +63,7 @@ impl<'a> Context<'a> {
             deletions: RefCell::default(),
             groups: RefCell::default(),
             waves: RefCell::default(),
+            renamed: RefCell::default(),
             suspects: RefCell::default(),
             defects: OnceCell::new(),
         }
@@ -147,6 +149,12 @@ impl<'a> Context<'a> {
             self.delivery().waves(self.library(), &self.now, Home { app: stage.app.id, stage: stage.stage }, release)
         };
         remembered(&self.waves, &(stage.name.to_owned(), release), find)
+    }
+
+    /// See [`renamed_only`].
+    pub(super) fn renamed(&self, bundle: &str) -> Rc<Clusters> {
+        let find = || Rc::new(self.stage(bundle).map(renamed_only).unwrap_or_default());
+        Rc::clone(self.renamed.borrow_mut().entry(bundle.to_owned()).or_insert_with(find))
     }
 
     pub(super) fn hold_groups(&self, bundle: &str, find: impl FnOnce() -> Vec<HoldGroup>) -> Rc<[HoldGroup]> {

@@ -3,12 +3,15 @@
 use hub_delivery::facts::Status;
 use hub_delivery::{Doubt, HeldDeletion};
 use hub_desired::removals::Limit;
+use proto_model::crd;
 use proto_model::plural::counted;
 
 use super::context::Context;
 use super::hold_kind::{Hold, HoldKind, OBJECTS_SHOWN, hold};
 use super::message::{Message, advice};
 use super::target::ClusterBundle;
+
+const BUNDLES_SHOWN: usize = 3;
 
 /// What a rollback has left holds nothing, so it is not among these.
 pub(super) fn of(context: &Context<'_>, target: &ClusterBundle<'_>) -> Option<Hold> {
@@ -21,7 +24,7 @@ pub(super) fn of(context: &Context<'_>, target: &ClusterBundle<'_>) -> Option<Ho
     });
     let lost = Vec::from_iter(held.objects.iter().map(ToString::to_string).chain(fields));
     let them = if lost.len() == 1 { "it" } else { "them" };
-    let limits = Vec::from_iter(held.limits.iter().map(Limit::to_string));
+    let limits = Vec::from_iter(held.limits.iter().map(|limit| describe_limit(context, limit)));
     let limits = if limits.is_empty() { String::new() } else { format!(" ({})", limits.join("; ")) };
     let cause = Message::new(format!("held by the deletion guard: {}{limits}", describe_loss(target, held)));
     let approve = format!("drover rollout approve {} --deletions", target.name);
@@ -46,6 +49,19 @@ pub(super) fn in_cluster(all: &[HeldDeletion], cluster: u32) -> Option<&HeldDele
 pub(super) fn since(context: &Context<'_>, bundle: &str) -> Option<u64> {
     let stage = context.stage(bundle)?;
     Some(stage.record.rollouts_of(stage.stage).next_back()?.started_unix_millis).filter(|at| *at > 0)
+}
+
+/// The fleet's limit also names the bundles that have used it up.
+fn describe_limit(context: &Context<'_>, limit: &Limit) -> String {
+    if !matches!(limit, Limit::FleetObjects { earlier: 1.., .. }) {
+        return limit.to_string();
+    }
+    let deleted = context.fleet.bundles().filter_map(|(name, bundle)| {
+        let recent = bundle.deleted.iter().filter(|((hour, _), _)| *hour > context.now.guard_window.after);
+        let count: u64 = recent.map(|((_, count), clusters)| count * clusters.len()).sum();
+        (count > 0).then(|| format!("{count} by {name}"))
+    });
+    format!("{limit}: {}", crd::list(&Vec::from_iter(deleted), BUNDLES_SHOWN))
 }
 
 fn describe_loss(target: &ClusterBundle<'_>, held: &HeldDeletion) -> String {

@@ -6,7 +6,8 @@ use hub_core::sync::blocker;
 use hub_delivery::facts::Act;
 use hub_desired::source::catalog::spec::Windows;
 use hub_desired::source::window::Gate;
-use hub_releases::facts::{Branch, Cause, Cluster, Number, Progress, Standing, places};
+use hub_releases::Waiting;
+use hub_releases::facts::{Branch, Cause, Cluster, Clusters, Number, Progress, Standing, places};
 use hub_releases::obstacles::Obstacle;
 use hub_releases::rules::holds::Hold as EngineHold;
 use proto_model::time;
@@ -16,15 +17,25 @@ use super::context::Context;
 use super::hold_kind::{Hold, HoldGroup, HoldKind, hold};
 use super::message::{Message, advice};
 use super::rollout_model::Rollout;
+use super::rollout_state::RolloutState;
 use super::words::attributed_to;
-use super::{rollout_stop, rollout_wait};
+use super::{hold_content, rollout_stop, rollout_wait};
 
 /// The stage's clusters that lack the newest release, by their hold and their wave.
 pub(super) fn groups(context: &Context<'_>, stage: BundleStage<'_>) -> Rc<[HoldGroup]> {
     context.hold_groups(stage.name, || {
         let Some(newest) = stage.newest().map(|release| release.number) else { return Vec::new() };
         let mut groups = Vec::new();
-        for waiting in context.waiting(stage.name).iter() {
+        let skipped = stage.app.deployments.skipped_through.select(|last| *last >= newest) & stage.places();
+        let skipped = places::clusters_of(&skipped);
+        let all = context.waiting(stage.name);
+        // The engine asks about a skip only once the cluster's wave has begun.
+        let parts = all.iter().flat_map(|waiting| {
+            let own = if awaits_turn(waiting.hold) { &waiting.clusters & &skipped } else { Clusters::new() };
+            let others = Waiting { clusters: &waiting.clusters - &own, ..*waiting };
+            [others, Waiting { clusters: own, hold: EngineHold::Skipped, ..*waiting }]
+        });
+        for waiting in parts.filter(|waiting| !waiting.clusters.is_empty()) {
             let mut rest = waiting.clusters.clone();
             let word = |own| Subject { context, stage, release: newest, front: waiting.wave, own }.word(waiting.hold);
             for (wave, own) in stage.waves_of(newest, places::within(stage.places(), &rest)) {
@@ -43,6 +54,24 @@ pub(super) fn groups(context: &Context<'_>, stage: BundleStage<'_>) -> Rc<[HoldG
         }
         groups
     })
+}
+
+fn awaits_turn(cause: EngineHold) -> bool {
+    matches!(cause, EngineHold::Wave(_) | EngineHold::Approval | EngineHold::Doubt(_) | EngineHold::Untried(_))
+}
+
+/// Continues "which is".
+fn state_of(cause: EngineHold) -> Option<&'static str> {
+    match cause {
+        EngineHold::Slot | EngineHold::Untried(_) => None,
+        EngineHold::Offline => Some("offline"),
+        EngineHold::Suspended => Some("suspended"),
+        EngineHold::Frozen => Some("frozen"),
+        EngineHold::Window => Some("outside its maintenance window"),
+        EngineHold::Obstacle(Obstacle::Unfit) => Some("unable to run the release"),
+        EngineHold::Dependency => Some("waiting for a dependency"),
+        _ => Some("held"),
+    }
 }
 
 /// Words the hold of a release at one of its waves.
@@ -109,6 +138,7 @@ impl<'a> Subject<'a> {
             EngineHold::Failed => (HoldKind::Failed, "this release has failed in the cluster".into()),
             EngineHold::Stopped => return self.pinned().unwrap_or_else(|| self.stopped()),
             EngineHold::Paused => return self.paused(),
+            _ if awaits_turn(cause) && self.stage.app.header.paused.contains(&front.stage) => return self.paused(),
             EngineHold::Approval if self.is_own(front) => (HoldKind::Approval, self.approval(front)),
             EngineHold::Skipped => {
                 (HoldKind::Skipped, "an operator skipped this cluster in the current rollout".into())
@@ -159,7 +189,11 @@ impl<'a> Subject<'a> {
             EngineHold::Doubt(cluster) => (self.doubt(cluster), None),
             EngineHold::Untried(cluster) => {
                 let first = self.named(cluster).unwrap_or("one cluster");
-                (format!("the release has a change that no earlier wave has tried, so {first} goes first").into(), None)
+                let cause = format!("the release has a change that no earlier wave has tried, so {first} goes first");
+                let rollout = self.stage.record.rollout(front.stage, self.release);
+                let gate = rollout.and_then(|rollout| rollout.gate.as_ref());
+                let gate = gate.map(|gate| format!("it is held because {}", gate.reason)).unwrap_or_default();
+                (Message::new(cause).detail(&gate), None)
             }
             _ if !has_begun => {
                 let next_step = advice("run ", format!("drover rollout supersede {name}"), " to start it now");
@@ -190,16 +224,17 @@ impl<'a> Subject<'a> {
         if let Some(gate) = gate.filter(|gate| gate.wave == front.index) {
             return (format!("is held because {}", gate.reason).into(), None);
         }
-        let is_held = |place: Cluster| {
-            let held = report.into_iter().flat_map(|report| &report.held).find(|(_, all)| all.contains(place));
-            held.is_some_and(|(hold, _)| !matches!(hold, EngineHold::Slot | EngineHold::Untried(_)))
-        };
-        let awaited = match cause {
-            EngineHold::Wave(Some(place)) if is_held(place) => self.named(place),
-            _ => None,
-        };
-        let see = |cluster| advice("see ", format!("drover explain {cluster} {}", self.stage.name), "");
-        let held = awaited.map(|cluster| Message::new(format!("is waiting for {cluster}")).advise(see(cluster)));
+        let awaited = if let EngineHold::Wave(place) = cause { place } else { None };
+        let held = awaited.and_then(|place| {
+            let (hold, _) = report?.held.iter().find(|(_, all)| all.contains(place))?;
+            let (cluster, state) = self.named(place).zip(state_of(*hold))?;
+            let wanted = self.stage.bundle.wanted.get(places::cluster_of(place));
+            let message = match wanted.and_then(|pair| hold_content::of_withheld(self.context, pair)) {
+                Some(own) => own.message.after(&format!("is waiting for {cluster}: ")),
+                None => Message::new(format!("is waiting for {cluster}, which is {state}")),
+            };
+            Some(message.advise_command("see ", format!("drover explain {cluster} {}", self.stage.name)))
+        });
         (held.unwrap_or_else(|| "is running".into()), None)
     }
 
@@ -214,10 +249,10 @@ impl<'a> Subject<'a> {
         let theirs = self.stage.app.deployments.stage.key_of(place).and_then(|stage| self.stage.in_stage(*stage));
         let bundle = theirs.map_or(name, |other| other.name);
         let Some(cluster) = self.named(place).filter(|_| bundle == name) else {
-            return Message::new(format!("the rollout goes no further while {bundle} is in doubt in another cluster"))
+            return Message::new(format!("the rollout is waiting for another cluster, where {bundle} is in doubt"))
                 .advise_command("see ", format!("drover rollout describe {bundle}"));
         };
-        Message::new(format!("the rollout goes no further until {name} works in {cluster}"))
+        Message::new(format!("the rollout is waiting for {cluster}, where {name} is in doubt"))
             .advise_command("see ", format!("drover explain {cluster} {name}"))
             .advise_command("to go on without it, run ", format!("drover rollout skip {name} --cluster {cluster}"))
     }
@@ -276,9 +311,10 @@ impl<'a> Subject<'a> {
         }
         let is_rolling_back =
             record.rollouts_of(stage).next_back().is_some_and(|last| last.is_rollback() && last.is_under_way());
-        let kind = if standing == Standing::Failed || is_rolling_back { HoldKind::Failed } else { HoldKind::Aborted };
         let rollout = self.rollout(self.release);
         let stop = rollout.and_then(|own| rollout_stop::stop_of(self.context.fleet, name, own));
+        let has_failed = stop.as_ref().is_some_and(|stop| stop.state == RolloutState::Failed);
+        let kind = if has_failed || is_rolling_back { HoldKind::Failed } else { HoldKind::Aborted };
         let message = stop.map_or_else(|| "the release is withdrawn".into(), |stop| stop.message);
         let message = match (standing, rollout) {
             (Standing::Failed, Some(rollout)) => message.and(&rollout_stop::failure_advice(name, rollout)),

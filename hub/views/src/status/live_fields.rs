@@ -35,7 +35,7 @@ pub(super) fn of(fleet: &Fleet, replica: &dyn StatusSource, target: &ClusterBund
     let running = target.bundle.running(target.record.number);
     let is_connected = target.connection.is_some_and(|connection| connection.connected);
     let (received, missing) = if running.is_none() {
-        (None, &UNASSIGNED)
+        (None, if is_connected { &UNASSIGNED } else { &OFFLINE })
     } else if is_connected && target.record.supported_rules() < SPOKE_RULES {
         (None, &TOO_OLD)
     } else {

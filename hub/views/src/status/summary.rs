@@ -11,7 +11,7 @@ use hub_releases::rules::holds::Hold as EngineHold;
 use proto_model::verdict::Verdict;
 use proto_model::{Digest, Health, Sync};
 
-use super::bundle_stage::{BundleStage, members, outdated};
+use super::bundle_stage::{BundleStage, behind, members};
 use super::context::Context;
 use super::hold;
 use super::replica::StatusSource;
@@ -87,7 +87,7 @@ fn summary(context: &Context<'_>, bundle: &Bundle, counted: &Clusters, connected
     let head = context.fleet.sources().get(bundle.spec.source()).and_then(|source| source.head.as_ref());
     let with = |status: Status| bundle.with_status(status) & counted;
     let targeted = bundle.wanted.clusters() & counted;
-    let current = &targeted - outdated(bundle);
+    let current = &targeted - behind(context.delivery(), bundle);
     let (applied, healthy) = (with(Status::Sync(Sync::Applied)), with(Status::Health(Health::Healthy)) & connected);
     let stage = context.stage(name);
     let suspected = stage.map(|stage| places::clusters_of(&context.suspects(stage.app).undecided)).unwrap_or_default();

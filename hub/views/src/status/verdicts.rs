@@ -4,7 +4,7 @@ use hub_delivery::facts::Status;
 use hub_releases::facts::{Clusters, Flag, places};
 use proto_model::verdict::Verdict;
 
-use super::bundle_stage::outdated;
+use super::bundle_stage::behind;
 use super::context::Context;
 use super::words::with_more;
 
@@ -35,7 +35,7 @@ pub fn notes(context: &Context<'_>, name: &str) -> Vec<String> {
     let undone = returned(context, name) & &noted;
     // The notes of a cluster that is still to be updated are about an earlier release.
     if stage.record.rollouts_of(stage.stage).any(|rollout| rollout.is_under_way() && !rollout.is_rollback()) {
-        noted -= outdated(stage.bundle) - &kept;
+        noted -= behind(stage.delivery, stage.bundle) - &kept;
     }
     // A note that the whole fleet has must not crowd out those of a rollback.
     let undone = undone & &noted;

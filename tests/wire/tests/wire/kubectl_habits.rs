@@ -35,9 +35,8 @@ fn lists_take_names_selectors_and_formats() -> Result<()> {
     let (web, till) = (config_map("web", "one"), config_map("till", "one"));
     let mut workspace = Workspace::new(&[("drover.yaml", DECLARATIONS), ("web/a.yaml", &web), ("till/a.yaml", &till)])?;
     let mut up = workspace.up(&[])?;
-    let cause =
-        "is waiting for osaka, which has not joined; join it, or run `drover rollout skip main/web --cluster osaka`";
-    up.wait("the canary's absence", |event| event["message"].as_str().is_some_and(|text| text.contains(cause)))?;
+    // A wave whose only cluster has not joined is empty, so it holds nothing.
+    up.wait("everything settled", |event| event["kind"] == "settled")?;
     let command = |line: &str| {
         let mut drover = Command::new(program("drover")?);
         drover.args(line.split(' ')).env("DROVER_CONTEXT", workspace.work().join("context.json"));
@@ -45,10 +44,9 @@ fn lists_take_names_selectors_and_formats() -> Result<()> {
     };
     let run = |line: &str| fleet::run(command(line)?).map(|text| text.trim().to_owned());
     for line in ["describe bundle web", "describe cluster berlin", "rollout list", "status berlin"] {
-        assert!(run(line)?.contains(cause), "{line}: {}", run(line)?);
+        assert!(run(line)?.contains("web"), "{line}: {}", run(line)?);
     }
-    run("rollout skip main/web --cluster osaka")?;
-    up.wait("everything settled", |event| event["kind"] == "settled")?;
+    assert!(run("describe cluster osaka")?.contains("has not joined"));
     for (line, names) in [
         ("get cluster berlin -o name", "berlin"),
         ("get clusters -l region=ap -o name", "osaka"),

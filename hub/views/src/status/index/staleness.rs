@@ -154,6 +154,7 @@ pub(super) struct BundleTracker {
     deletions: Vec<HeldDeletion>,
     guarded_since: Option<u64>,
     suspects: Suspects,
+    renamed: Clusters,
 }
 
 impl BundleTracker {
@@ -224,6 +225,9 @@ impl BundleTracker {
         }
         let waiting = changed_members(&mem::replace(&mut self.holds, holds), &self.holds);
         self.stale |= waiting & table.facets.get(&Facet::Outdated);
+
+        let renamed = context.renamed(name);
+        self.stale |= mem::replace(&mut self.renamed, Clusters::clone(&renamed)) ^ &*renamed;
 
         let deletions = context.held_deletions(name);
         if *deletions != *self.deletions {

@@ -76,7 +76,7 @@ fn failing_cluster_counts_down_to_the_stop() {
     let failing = fixture.bundle().failing.unwrap();
     assert_eq!((failing.outlook.action, &*failing.cause), (FailureAction::Stop, "it crashes"));
     assert!(failing.outlook.remaining_millis(0).is_some());
-    fixture.expect(HoldKind::Wave, "the rollout goes no further until main/web works in site-0");
+    fixture.expect(HoldKind::Wave, "the rollout is waiting for site-0, where main/web is in doubt");
 }
 
 #[test]
@@ -101,6 +101,15 @@ fn abort_holds_a_commit_that_does_not_revert() {
     fixture.release(Some(WAVES));
     fixture.expect(HoldKind::Aborted, "the newest one does not revert it");
     assert!(fixture.last_hold().message.command().starts_with("drover rollout approve main/web --commit"));
+}
+
+#[test]
+fn pause_and_skip_show_before_the_wave_begins() {
+    let mut fixture = Fixture::rolling();
+    fixture.steer(RolloutAction::Pause);
+    fixture.expect(HoldKind::Paused, "paused by ann");
+    fixture.steer(RolloutAction::Skip { cluster: LAST.into() });
+    fixture.expect(HoldKind::Skipped, "`drover rollout retry main/web --cluster site-2` includes it again");
 }
 
 #[test]
