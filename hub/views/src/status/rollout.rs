@@ -16,7 +16,7 @@ use super::rollout_model::Rollout;
 use super::rollout_progress::{Availability, Progress, failed_with, has_failed_by_gate, reported_text};
 use super::rollout_state::Phase;
 use super::rollout_stop::{Remainder, is_without_effect};
-use super::rollout_summary::deployed;
+use super::rollout_summary::{deployed, shown_record};
 use super::{failing, hold, problem};
 
 /// The maximum number of problem clusters named per wave; the rest are only counted.
@@ -156,10 +156,18 @@ fn view(cx: &Context<'_>, availability: &Availability, bundle: &Bundle, covered:
     let name = &bundle.spec.name;
     let progress = Progress::of(cx.fleet, bundle, availability);
     let all = covered.map_or_else(|| progress.all.clone(), |covered| &progress.all & covered);
-    let empty = RolloutView { bundle: name.clone(), clusters: all.len(), ..RolloutView::default() };
-    let Some(shown) = Rollout::shown(cx.fleet, bundle) else { return empty };
+    let shown = Rollout::shown(cx.fleet, bundle);
+    let record = shown_record(cx, name, shown);
+    let empty = RolloutView {
+        bundle: name.clone(),
+        number: record.map_or(0, |record| record.number),
+        phase: if record.is_some() { Phase::Done } else { Phase::Running },
+        clusters: all.len(),
+        ..RolloutView::default()
+    };
+    let Some(shown) = shown else { return empty };
     let builder = Builder::new(cx, shown, &progress, availability, all);
-    let (record, deployed) = (shown.shown_record(), deployed(shown));
+    let deployed = deployed(shown);
     let waves = builder.waves();
     let phase = match (&builder.remainder, record) {
         (Some(_), Some(rollback)) if rollback.is_under_way() => Phase::Running,
@@ -170,7 +178,6 @@ fn view(cx: &Context<'_>, availability: &Availability, bundle: &Bundle, covered:
     let is_stopping_newer = cx.delivery().arrived(name) > Some(shown.release.number);
     let mut declared = shown.waves().filter_map(|wave| shown.release.declaration.waves.get(wave));
     RolloutView {
-        number: record.map_or(0, |record| record.number),
         release: deployed.map(|own| bundle.release_digest(own.release.content)).unwrap_or_default(),
         commit: deployed.map(|own| own.commit().to_owned()).unwrap_or_default(),
         goal: cx.delivery().goal(name),
@@ -261,7 +268,22 @@ impl<'c, 'a> Builder<'c, 'a> {
         let reports = rollout_activity::reports(self.cx, self.rollout);
         let is_telling =
             |report: &&WaveReport| !report.members.is_empty() || self.rollout.approvals_needed(report.index) > 0;
-        reports.iter().filter(is_telling).map(|report| self.wave(report)).collect()
+        let mut waves: Vec<WaveView> = Vec::new();
+        for mut wave in reports.iter().filter(is_telling).map(|report| self.wave(report)) {
+            // With `groupBy`, a first group that can be empty has the approval of all.
+            if let Some(first) = waves.pop_if(|first| first.wave == wave.wave && first.clusters == 0) {
+                wave = WaveView {
+                    state: if first.state == WaveState::Done { wave.state } else { first.state },
+                    approved: first.approved,
+                    needs_approval: first.needs_approval,
+                    approvals_required: first.approvals_required,
+                    approvers: first.approvers,
+                    ..wave
+                };
+            }
+            waves.push(wave);
+        }
+        waves
     }
 
     fn state(&self, report: &WaveReport, members: &Clusters) -> WaveState {

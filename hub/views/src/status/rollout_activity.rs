@@ -15,7 +15,7 @@ use super::rollout_model::Rollout;
 use super::rollout_state::RolloutState;
 use super::rollout_wait::approval_hint;
 use super::words::{count_clusters, with_more};
-use super::{hold_words, verdicts};
+use super::{hold, hold_words, verdicts};
 
 /// The first wave that has not passed a release.
 pub(super) struct Activity {
@@ -134,7 +134,6 @@ impl Wave<'_, '_> {
         let skip = |before: &str| advice(before, format!("drover rollout skip {name} --cluster {cluster}"), "");
         let suspended = now.suspended(name) | self.rollout.own.bundle.with_status(Status::Suspended);
         let idle = places::clusters_of(self.rollout.app.deployments.verdict.get(&Verdict::NoEvidence)) & &awaited;
-        let explain = format!("`drover explain {cluster} {name}` says why; to go on without it,");
         let (state, remedy) = match () {
             () if suspended.contains(number) => ("is suspended", "resume it, or"),
             () if !now.online.contains(number) => ("is offline", "reconnect it, or"),
@@ -143,7 +142,11 @@ impl Wave<'_, '_> {
                 return Activity { awaited, ..Activity::running(message) };
             }
             () if now.frozen(name).contains(number) => ("is frozen", "wait for the end of the freeze, or"),
-            () => ("is held", &*explain),
+            () if let Some(hold) = hold::describe_hold(self.cx, name, number) => {
+                let message = hold.after("is waiting for ").advise(skip("to go on without it, run "));
+                return Activity { awaited, ..Activity::running(message) };
+            }
+            () => ("is held", "to go on without it,"),
         };
         let cause = with_more(format!("is waiting for {cluster}, which {state}"), awaited.len() - 1);
         Activity { awaited, ..Activity::running(Message::new(cause).advise(skip(&format!("{remedy} run ")))) }
@@ -217,7 +220,7 @@ impl Wave<'_, '_> {
             }
             Hold::Obstacle(Obstacle::Preparing) => Activity::running("is running"),
             _ => {
-                let cause = clusters.min().and_then(|first| super::hold::describe_hold(self.cx, self.name(), first));
+                let cause = clusters.min().and_then(|first| hold::describe_hold(self.cx, self.name(), first));
                 Activity::running(cause.map_or_else(|| "is running".into(), |cause| cause.after("is waiting for ")))
             }
         }

@@ -256,10 +256,9 @@ impl<'a> Rollout<'a> {
         older.take_while(is_same).last().and_then(|first| Self::in_stage(self.own, first.number)).unwrap_or(self)
     }
 
-    /// The journal's entry that stands for it: its rollback, its own, or the one before if it has changed no cluster.
-    #[must_use]
-    pub fn shown_record(self) -> Option<&'a journal::Rollout> {
-        let own = self.rollback().or(self.record())?;
+    /// The journal's entry that stands for it: its own, or the one before if it has changed no cluster.
+    pub(super) fn telling_record(self) -> Option<&'a journal::Rollout> {
+        let own = self.record()?;
         let mut earlier = self.own.record.rollouts_of(self.stage).filter(|record| record.number <= own.number);
         let last = earlier.rfind(|record| !record.is_idle()).map(Arc::as_ref);
         let stands_in =

@@ -85,7 +85,8 @@ impl Progress {
         let passing =
             bundle.with_status(Status::Sync(Sync::Applied)) & bundle.with_status(Status::Verdict(Reported::Passing));
         let reported = (passing & &all) - &removing - bundle.with_status(Status::CutOff);
-        let at_goal = current.map_or_else(|| &targeted - bundle_stage::outdated(bundle), with_release) & &all;
+        let at_goal =
+            current.map_or_else(|| &targeted - bundle_stage::behind(fleet.delivery(), bundle), with_release) & &all;
         let settled = &reported - disconnected - unsynced;
         let mut ready_when_last_seen =
             (&reported & disconnected & &at_goal) - unsynced - bundle.with_status(Status::Compared);
@@ -151,7 +152,10 @@ pub(super) fn with_release(rollout: Rollout<'_>) -> Clusters {
         .values()
         .map(|entries| (&first & entries.released.clusters()) - entries.released.differences(goal));
     let further = places::extra(&first).filter(|place| goal.get(*place) == bundle.released(places::cluster_of(*place)));
-    let all = same.union() | Clusters::from_iter(further.map(places::cluster_of));
+    let mut all = same.union() | Clusters::from_iter(further.map(places::cluster_of));
+    // A rename changes a release's variants, but nothing rolls out for it.
+    let others = places::within(&first, &(bundle.assigned() - &all - bundle.unassigned.all()));
+    all |= places::clusters_of(&rollout.app.running(rollout.release.content, &others));
     all - bundle.with_status(Status::CutOff)
 }
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use hub_core::per_cluster::{STILL_RENDERING, describe_late_checks, describe_rendering, rendering_progress};
 use hub_core::state::Fleet;
-use hub_delivery::facts::{Bundle, Status, unrendered};
+use hub_delivery::facts::{Bundle, Status, journal, unrendered};
 use hub_desired::goal::{Goal, Pair};
 use hub_desired::source::catalog::DefectReason;
 use hub_releases::WaveReport;
@@ -173,7 +173,7 @@ impl RolloutSummary {
             message,
             wave: if is_own_wave { self.wave } else { String::new() },
             awaited_clusters: Vec::new(),
-            is_up_to_date: bundle_stage::outdated(bundle).is_disjoint(covered),
+            is_up_to_date: bundle_stage::behind(fleet.delivery(), bundle).is_disjoint(covered),
             // Callers that have the reports add it with `failing_within`.
             failing: None,
             notes: Vec::new(),
@@ -289,7 +289,7 @@ impl<'c, 'a> Summarizer<'c, 'a> {
             }
             activity => activity,
         });
-        let record = shown.and_then(Rollout::shown_record);
+        let record = shown_record(cx, name, *shown);
         let rollback = shown.filter(|_| matches!(state, RolloutState::RolledBack | RolloutState::RollingBack));
         let deployed = shown.map(deployed);
         let commit = |rollout: Option<Rollout<'_>>| rollout.map(|own| own.commit().to_owned()).unwrap_or_default();
@@ -309,7 +309,7 @@ impl<'c, 'a> Summarizer<'c, 'a> {
             change_commit: commit(deployed.flatten().map(Rollout::origin)),
             stopped_commit: commit(stopped.map(Rollout::origin)),
             restored_clusters: rollback.map(|undone| progress.restored(undone).len()),
-            is_up_to_date: bundle_stage::outdated(bundle).is_empty(),
+            is_up_to_date: bundle_stage::behind(cx.delivery(), bundle).is_empty(),
             state,
             message,
             failing: FailingClusters::of(cx, name).and_then(|failing| failing.among(&progress.all)),
@@ -421,7 +421,7 @@ impl<'c, 'a> Summarizer<'c, 'a> {
             }
             return Some((RolloutState::Paused, message));
         }
-        if let Some(message) = self.refusal().or_else(|| self.unconfirmed(shown)) {
+        if let Some(message) = self.refusal().or_else(|| self.unconfirmed(shown)).or_else(|| self.late_gate(shown)) {
             return blocked(message);
         }
         if shown.front().is_some() && shown.release.marks.branch != Branch::Included {
@@ -454,6 +454,14 @@ impl<'c, 'a> Summarizer<'c, 'a> {
                 Some(Message::new(format!("the deletion guard holds {}", count_clusters(count))).advise(next))
             }
         }
+    }
+
+    /// A metric gate that holds the clusters which get the release after its last wave has passed.
+    fn late_gate(&self, shown: Rollout<'_>) -> Option<Message> {
+        let gate = shown.record()?.gate.as_ref().filter(|_| shown.front().is_none())?;
+        let mut holds = self.reports.iter().flat_map(|report| &report.held);
+        let is_held = holds.any(|(hold, _)| matches!(hold, Hold::Untried(_) | Hold::Doubt(_)));
+        is_held.then(|| format!("{} is held because {}", shown.label(gate.wave), gate.reason).into())
     }
 
     /// A cluster that waits for `drover rollout resume` after a restore.
@@ -534,5 +542,21 @@ pub(super) fn deployed(shown: Rollout<'_>) -> Option<Rollout<'_>> {
     match shown.rollback().filter(|_| !is_without_effect(shown, &Remainder::of(shown))) {
         Some(rollback) => Rollout::in_stage(shown.own, rollback.release?),
         None => Some(shown),
+    }
+}
+
+/// The journal's entry that lists show. A restored hub has no rollout until its next release, and shows the last one.
+pub(super) fn shown_record<'a>(
+    cx: &Context<'a>,
+    name: &str,
+    shown: Option<Rollout<'a>>,
+) -> Option<&'a journal::Rollout> {
+    let Some(shown) = shown else {
+        let stage = cx.stage(name)?;
+        return stage.record.rollouts_of(stage.stage).rfind(|record| !record.is_idle()).map(|record| &**record);
+    };
+    match shown.rollback() {
+        Some(rollback) if !is_without_effect(shown, &Remainder::of(shown)) => Some(rollback),
+        _ => shown.telling_record(),
     }
 }

@@ -135,7 +135,28 @@ fn first_release_has_nothing_to_roll_back_to() {
     hub.commit();
     hub.report("a", WEB, REJECTED);
     assert_eq!(expect(&hub, RolloutState::Failed, "no cluster has an earlier release").failed_clusters, 1);
-    assert!(!view(&hub).is_rollback && view(&hub).phase == Phase::Failed);
+    assert!(!view(&hub).is_rollback && view(&hub).phase == Phase::Failed && view(&hub).number == 1);
+}
+
+#[test]
+fn renamed_bundle_has_succeeded_without_a_rollout() {
+    let mut hub = started("", "");
+    let mut renamed = hub.goals.bundles.remove(WEB).unwrap();
+    renamed.replaces = [WEB.to_owned()].into();
+    hub.goals.bundles.insert(PROD.into(), renamed);
+    hub.commit();
+    let summary = summary(&hub, PROD);
+    assert_eq!((summary.state, summary.number, summary.healthy_clusters), (RolloutState::Succeeded, 1, 3));
+}
+
+#[test]
+fn first_group_with_clusters_shows_the_approval_of_its_wave() {
+    let mut hub = started(r#", "groupBy": "site", "approval": "required""#, "");
+    hub.push("2");
+    hub.apply().pass(60);
+    let waves = view(&hub).waves;
+    let waiting = Vec::from_iter(waves.iter().map(|wave| (&*wave.title, wave.state == WaveState::AwaitingApproval)));
+    assert_eq!(waiting, [("canary", false), ("rest, b", true), ("rest, c", false)]);
 }
 
 #[test]

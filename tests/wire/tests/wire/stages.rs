@@ -181,9 +181,13 @@ fn retry_is_suggested_only_while_the_hub_accepts_it() -> Result<()> {
 
         expect(&fleet, "rollback web-staging", 0, "")?;
         expect(&fleet, "rollout retry web-prod", 1, "rolled back in main/web-staging")?;
-        let reads = ["rollout list web-prod", "rollout describe web-prod", "explain prod-eu web-prod"];
+        let reads = [
+            ("rollout list web-prod", "aborted"),
+            ("rollout describe web-prod", "aborted"),
+            ("explain prod-eu web-prod", "main/web-staging"),
+        ];
         let commands = ["approve", "resume", "expedite"].map(|command| (format!("rollout {command} web-prod"), 1, ""));
-        for (line, code, text) in reads.map(|line| (line.to_owned(), 0, "aborted")).into_iter().chain(commands) {
+        for (line, code, text) in reads.map(|(line, text)| (line.to_owned(), 0, text)).into_iter().chain(commands) {
             let (stdout, stderr) = Cli::new(&fleet, "context").expect(&line, code, text)?;
             ensure!(!stdout.contains(RETRY) && !stderr.contains(RETRY), "{line}: {stdout}{stderr}");
         }
@@ -215,7 +219,7 @@ fn waiting_commits_are_explained_and_keep_their_pending_status() -> Result<()> {
     expect(&fleet, "explain prod-eu web-prod", 0, "main/web-staging")?;
     expect(&fleet, "explain prod-eu web-prod -o json", 0, "\"promotion\"")?;
     expect(&fleet, "rollout describe web-prod", 0, "main/web-staging")?;
-    expect(&fleet, "rollout abort web-prod", 1, "no release has arrived")?;
+    expect(&fleet, "rollout abort web-prod", 1, "until a commit is promoted")?;
     expect(&fleet, &format!("wait --commit {v1} --bundle web-prod --timeout 3s"), 9, "waiting for main/web-dev")?;
     fleet.join_all(&["dev"])?;
     wait_for_approval(&fleet, &v1)?;

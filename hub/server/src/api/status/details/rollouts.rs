@@ -48,7 +48,7 @@ pub(super) fn with_unrestored(
 /// Adds the rollouts of the bundle's stage, apart from those that have changed no cluster.
 fn with_history(fleet: &Fleet, mut rollout: RolloutDetails) -> RolloutDetails {
     let Some(stage) = BundleStage::of(fleet.delivery(), &rollout.bundle) else { return rollout };
-    for record in stage.record.rollouts_of(stage.stage) {
+    for record in stage.record.rollouts_of(stage.stage).filter(|record| !is_futile(record)) {
         let past = past_rollout(fleet, stage, record);
         if record.number == rollout.number {
             let unrestored = rollout.not_rolled_back.len() as u64 + u64::from(rollout.not_rolled_back_omitted);
@@ -64,6 +64,12 @@ fn with_history(fleet: &Fleet, mut rollout: RolloutDetails) -> RolloutDetails {
         }
     }
     rollout
+}
+
+/// Whether it is an automatic rollback that had nothing to return to.
+fn is_futile(record: &journal::Rollout) -> bool {
+    let is_automatic = record.rollback.as_ref().is_some_and(|rollback| rollback.by.is_none());
+    is_automatic && !record.is_under_way() && record.moved == 0 && record.release.is_none()
 }
 
 pub(super) fn rollout(view: RolloutView) -> RolloutDetails {
@@ -212,7 +218,8 @@ fn past_rollout(fleet: &Fleet, stage: BundleStage<'_>, record: &journal::Rollout
 
 /// The number of the rollback that has gone back beyond the rollout.
 fn undone_by(stage: BundleStage<'_>, record: &journal::Rollout) -> Option<u64> {
-    let mut later = stage.record.rollouts_of(stage.stage).filter(|later| later.number > record.number);
+    let mut later =
+        stage.record.rollouts_of(stage.stage).filter(|later| later.number > record.number && !is_futile(later));
     let rollback = later.find(|later| {
         let Some(rollback) = &later.rollback else { return false };
         match (record.release, rollback.from) {
