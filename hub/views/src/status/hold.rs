@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use hub_delivery::facts::{Bundle, Status};
+use hub_releases::facts::Cause;
 use hub_releases::obstacles::Obstacle;
 use hub_releases::rules::holds::Hold as EngineHold;
 use proto_model::plural::counted;
@@ -66,7 +67,7 @@ impl Case<'_> {
         }
         let is_removing = self.view.goal_variant.is_none() && self.target.has(Status::Removing);
         let found = if self.view.is_up_to_date || is_removing { self.at_goal() } else { self.behind() };
-        found.or_else(|| self.of_defect())
+        found.or_else(|| self.of_defect()).or_else(|| self.of_rename())
     }
 
     /// The cluster has the entry that Git asks for, so it can wait only for its spoke.
@@ -111,7 +112,10 @@ impl Case<'_> {
             // The leader's sample of connections lags behind a restart or a reconnect.
             (EngineHold::Offline, _) if self.view.connection != ConnectionState::Offline => return None,
             (EngineHold::Obstacle(Obstacle::Preparing), _) if !context.now.connected.contains(number) => return None,
-            (EngineHold::Defect, _) => self.of_defect(),
+            (EngineHold::Defect, _) => self.of_defect().or_else(|| self.of_rename()),
+            (_, HoldKind::Pinned) => {
+                self.commit_beside_pin(stage).and_then(|own| with(format!("this cluster has its content of commit {own:.8}").into()))
+            }
             (EngineHold::Skipped, _) => with(advice("", retry(), " includes it again")),
             (EngineHold::Failed, HoldKind::Failed) if wave.is_some_and(|wave| wave.release.is_open(wave.stage)) => {
                 with(advice("push a fix, or try it again with ", retry(), ""))
@@ -140,6 +144,20 @@ impl Case<'_> {
         let Defect { message, reason, since_unix_millis } = self.context.defect(self.target.name)?;
         let message = format!("{message} (the cluster keeps its current release until this is fixed)");
         Some(Hold { defect: *reason, ..hold(HoldKind::Defect, *since_unix_millis, message) })
+    }
+
+    /// The error of a rename without `replaces` is filed under the new name, which has no deployments.
+    fn of_rename(&self) -> Option<Hold> {
+        self.stage.filter(|stage| stage.app.has_defect())?;
+        let message = Message::new("a bundle of the application seems to have been renamed without `replaces`");
+        Some(hold(HoldKind::Defect, None, message.advise(advice("", "drover status", " shows the error"))))
+    }
+
+    /// A rollback gives a cluster an earlier release if the pinned one never reached it, or has failed there.
+    fn commit_beside_pin(&self, stage: BundleStage<'_>) -> Option<&str> {
+        let Cause::Person { base } = stage.delivery.pin(stage.name)?.cause else { return None };
+        let pinned = stage.bundle.goal(stage.app.releases.find(base?)?.content, stage.place(self.number())?);
+        self.view.commit.as_deref().filter(|_| pinned != stage.bundle.released(self.number()))
     }
 
     fn of_withheld(&self) -> Option<Hold> {

@@ -216,13 +216,14 @@ impl<'a> Subject<'a> {
     fn progress(self, front: ReleaseWave<'_>, cause: EngineHold) -> (Message, Option<u64>) {
         let reports = self.context.waves(self.stage, self.release);
         let report = reports.iter().find(|report| report.index == front.index);
-        if let Some(soak) = report.and_then(|report| report.soak) {
-            let left = time::format_duration(soak.left_secs);
-            return (format!("is soaking for another {left}").into(), Some(soak.left_secs));
-        }
+        // The soak stands still while a gate has no data.
         let gate = self.stage.record.rollout(front.stage, self.release).and_then(|rollout| rollout.gate.as_ref());
         if let Some(gate) = gate.filter(|gate| gate.wave == front.index) {
             return (format!("is held because {}", gate.reason).into(), None);
+        }
+        if let Some(soak) = report.and_then(|report| report.soak) {
+            let left = time::format_duration(soak.left_secs);
+            return (format!("is soaking for another {left}").into(), Some(soak.left_secs));
         }
         let awaited = if let EngineHold::Wave(place) = cause { place } else { None };
         let held = awaited.and_then(|place| {

@@ -288,7 +288,7 @@ fn changed_clusters(old: &Bundle, new: &Bundle) -> Clusters {
 
 /// The rows that read something else of the application than the engine's answers.
 fn changed_in_application(old: BundleStage<'_>, new: BundleStage<'_>, table: &BundleTable) -> Clusters {
-    if old.app.live().is_empty() != new.app.live().is_empty() {
+    if (old.app.live().is_empty(), old.app.has_defect()) != (new.app.live().is_empty(), new.app.has_defect()) {
         return table.all.clone();
     }
     let (before, now) = (&old.app.deployments, &new.app.deployments);
