@@ -81,7 +81,7 @@ impl<'c, 'a> Scope<'c, 'a> {
         let stage = self.context.stage(name)?;
         let (own, is_forgotten) = own_release(position, stage, is_named)?;
         let selected = covered.map_or_else(|| self.selected.clone(), |covered| &self.selected & covered);
-        let places = self.deployments(stage, own.release, &selected);
+        let places = self.deployments(stage, own, &selected);
         let evidence = Evidence::of(stage.app, stage.stage, own, &places);
         let progress = Progress::of(self.context.fleet, stage.bundle, &self.availability);
         let trials = &stage.app.deployments;
@@ -122,11 +122,16 @@ impl<'c, 'a> Scope<'c, 'a> {
     }
 
     /// The selected places that the release gives the bundle, or that have yet to remove it.
-    fn deployments(&self, stage: BundleStage<'_>, release: &Release, selected: &Clusters) -> Clusters {
+    fn deployments(&self, stage: BundleStage<'_>, own: OwnRelease<'_>, selected: &Clusters) -> Clusters {
+        let release = own.release;
         let selected = places::within(stage.places(), &(selected - &self.departing));
         let present = stage.bundle.assigned() | stage.bundle.with_status(Status::Removing);
         let later = stage.app.deployments.runs.select(|version| version.release > Some(release.number));
         let all = (targeted(stage, release) & &selected) | (places::within(&selected, &present) - later);
+        // A commit that only adds a cluster shares an older release, which is not rendered for that cluster at first.
+        if !own.is_changed || stage.newest().is_some_and(|newest| newest.number == release.number) {
+            return all;
+        }
         let goals = stage.bundle.goals.get(&release.content).into_iter().flat_map(|goal| goal.variants(&all));
         let newer = goals.filter(|(variant, _)| *variant == unrendered().variant).map(|(_, own)| own).union();
         // A caller can ask for only those clusters that are newer than the commit.

@@ -294,3 +294,15 @@ fn a_rename_needs_no_rollout() {
     assert_eq!(expect(&hub, &commit, Succeeded, "").deployments, 3);
     expect(&hub, &first, Succeeded, "");
 }
+
+#[test]
+fn a_commit_waits_for_the_cluster_that_it_adds() {
+    let mut hub = TestHub::new();
+    hub.declare(WEB, "ab", AT_ONCE);
+    hub.commit();
+    hub.apply().set_offline("c").declare(WEB, "abc", AT_ONCE);
+    let added = hub.commit();
+    expect(&hub, &added, InProgress, "1 cluster offline");
+    hub.push("2");
+    expect(hub.apply(), &added, InProgress, "1 cluster offline");
+}
