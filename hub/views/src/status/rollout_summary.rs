@@ -433,7 +433,7 @@ impl<'c, 'a> Summarizer<'c, 'a> {
         if activity.state != RolloutState::AwaitingApproval
             && let Some(failures) = prepull::describe_failures(cx, name)
         {
-            return blocked(failures.into());
+            return blocked(failures);
         }
         let is_frozen = activity.state == RolloutState::Blocked && freeze::freeze_wait(cx, name).is_some();
         let needs_operator =

@@ -38,8 +38,8 @@ fn awaited_approval(rollout: Rollout<'_>, wave: usize) -> String {
 
 fn stop_cause(rollout: Rollout<'_>) -> String {
     let number = rollout.release.number;
-    let stops = rollout.app.header.stops.iter().filter(|stop| stop.stage == rollout.stage && stop.release < number);
-    let last = stops.filter(|stop| stop.lifted_from.is_none_or(|first| number < first)).next_back();
+    let mut stops = rollout.app.header.stops.iter().filter(|stop| stop.stage == rollout.stage && stop.release < number);
+    let last = stops.rfind(|stop| stop.lifted_from.is_none_or(|first| number < first));
     let Some((stop, stopped)) = last.and_then(|stop| Some((stop, Rollout::in_stage(rollout.own, stop.release)?)))
     else {
         return "an earlier release was stopped".into();
