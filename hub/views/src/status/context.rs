@@ -19,6 +19,8 @@ use super::bundle_stage::{BundleStage, entry_of, renamed_only};
 use super::hold_kind::HoldGroup;
 use super::replica::{Defect, StatusSource, defects};
 
+type Answers<K, T> = RefCell<BTreeMap<K, Rc<[T]>>>;
+
 /// Lives for one request. It asks the engine about each bundle at most once.
 pub struct Context<'a> {
     pub fleet: &'a Fleet,
@@ -29,10 +31,10 @@ pub struct Context<'a> {
     /// Holds then have no countdown, and do not say how far the running wave is.
     pub(crate) is_steady: bool,
     cache: Cache,
-    waiting: RefCell<BTreeMap<String, Rc<[Waiting]>>>,
-    deletions: RefCell<BTreeMap<String, Rc<[HeldDeletion]>>>,
-    groups: RefCell<BTreeMap<String, Rc<[HoldGroup]>>>,
-    waves: RefCell<BTreeMap<(String, Number), Rc<[WaveReport]>>>,
+    waiting: Answers<String, Waiting>,
+    deletions: Answers<String, HeldDeletion>,
+    groups: Answers<String, HoldGroup>,
+    waves: Answers<(String, Number), WaveReport>,
     renamed: RefCell<BTreeMap<String, Rc<Clusters>>>,
     suspects: RefCell<BTreeMap<AppId, Rc<Suspects>>>,
     defects: OnceCell<BTreeMap<String, Defect>>,
@@ -218,7 +220,7 @@ impl Drop for Context<'_> {
 }
 
 fn remembered<K: Ord + ToOwned<Owned: Ord> + ?Sized, T>(
-    all: &RefCell<BTreeMap<K::Owned, Rc<[T]>>>,
+    all: &Answers<K::Owned, T>,
     key: &K,
     find: impl FnOnce() -> Vec<T>,
 ) -> Rc<[T]> {
