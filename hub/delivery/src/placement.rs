@@ -4,7 +4,7 @@
 //! |---|---|
 //! | targets it in another stage instead | takes its place along, and keeps what it runs until that stage has something for it |
 //! | targets it in a further stage | gets a further place |
-//! | no longer targets it | keeps its place, because the removal is a release, and can be rolled back |
+//! | no longer targets it | keeps its place if it has run anything, because the removal is a release, and can be rolled back |
 
 use hub_releases::facts::{AppId, Clusters, Column, Union, places};
 use hub_releases::policy::Stage;
@@ -64,7 +64,8 @@ impl Delivery {
         let is_declared = own.clone().any(|bundle| bundle.spec.is_declared);
         let released = own.flat_map(|bundle| bundle.goals.values()).map(|goal| goal.clusters() & among).union();
         let deployed = Clusters::from_iter(entries) & &released;
-        if is_declared { released } else { deployed }
+        let has_run = &released & self.app(app).deployments.runs.all();
+        if is_declared { has_run | deployed } else { deployed }
     }
 
     /// A place that enters a stage lacks that stage's content in every release.

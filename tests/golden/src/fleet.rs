@@ -179,13 +179,15 @@ impl SimulatedFleet {
         Ok(())
     }
 
-    /// Opens a session for each new spoke, which tells the hub its backend.
+    /// Opens a session for each new spoke, which tells the hub its backend. No spoke is too old.
     fn connect_spokes(&mut self) -> anyhow::Result<()> {
         let is_host = |name: &String| name.ends_with("-hosts");
-        for (name, _) in self.fleet.clusters().iter().filter(|(_, known)| known.session == 0) {
+        for (name, known) in self.fleet.clusters().iter().filter(|(_, known)| known.session == 0) {
             let (cluster, uid) = (name.clone(), name.clone());
             let backend = if is_host(name) { Backend::Ansible } else { Backend::Kubernetes };
             self.proposals.push(Command::Attach { cluster, session: 1, presented: 0, uid, incarnation: 0, backend });
+            let (cluster, incarnation) = (name.clone(), known.session_id().incarnation);
+            self.proposals.push(Command::SpokeRules { cluster, incarnation, session: 1, apply_rules: u32::MAX - 1 });
         }
         self.run()
     }

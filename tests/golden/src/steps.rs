@@ -130,10 +130,17 @@ impl SimulatedFleet {
             "supersede" => RolloutAction::Supersede,
             "expedite" => RolloutAction::Expedite,
             "unpin" => RolloutAction::Unpin,
-            "rollback" => RolloutAction::RollBack { to: Some(argument.to_owned()) },
+            "rollback" => RolloutAction::RollBack { to: Some(self.rollout_of(name, argument)?.to_string()) },
             _ => bail!("unknown step"),
         };
         self.operate(OperatorAction::Rollout { bundle: name.to_owned(), goal: None, action })
+    }
+
+    /// The number of a commit's rollout. The names of the commits are too short for `rollback --to`.
+    fn rollout_of(&self, bundle: &str, commit: &str) -> anyhow::Result<u64> {
+        let home = self.fleet.bundle(bundle).and_then(|known| known.spec.home).context("no such bundle")?;
+        let mut all = self.fleet.delivery().records[&home.app].rollouts_of(home.stage);
+        Ok(all.find(|rollout| rollout.commit == commit).with_context(|| format!("no rollout of {commit}"))?.number)
     }
 
     /// Prints a bundle's past rollouts, newest first.

@@ -112,7 +112,9 @@ mod tests {
         let pair = hub_delivery::facts::unrendered();
         let mut edit = fleet.edit_for_test();
         let web = edit.delivery.facts.add_bundle("main/web");
-        edit.delivery.facts.bundle_mut(web).wanted.set(&(0..10_000).collect(), Some(pair));
+        let bundle = edit.delivery.facts.bundle_mut(web);
+        Arc::make_mut(&mut bundle.spec).is_declared = true;
+        bundle.wanted.set(&(0..10_000).collect(), Some(pair));
         drop(edit);
         let at = |millis| start + Duration::from_millis(millis);
 

@@ -1,4 +1,5 @@
 //! A slip in a declaration never widens a permission or opens a gate.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
 use crate::source::tree::{File, Mode, Snapshot};
