@@ -19,6 +19,7 @@ use super::changes::Transition;
 use super::context::Context;
 use super::review::{Reviewed, list_clusters};
 use super::rollback_progress::Unrestored;
+use super::rollout_model::Rollout;
 use super::words::attributed_to;
 
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +97,11 @@ pub fn preview(
             Ok(scope.rollout(number))
         }
         Subject::Queued => {
-            let queued = stage.app.live().last().map(|newest| scope.pending(newest));
+            let current = Rollout::current(cx.fleet, stage.bundle).filter(|current| current.queued_behind().is_none());
+            let is_held = rollback.is_some() || stage.delivery.manual_stop(name).is_some();
+            let going = current.filter(|_| !is_held).map(|current| current.release.number);
+            let queued = stage.app.live().last().filter(|newest| Some(newest.number) != going);
+            let queued = queued.map(|newest| scope.pending(newest));
             let queued = queued.filter(|queued| !queued.transitions.is_empty() || !queued.fellows.is_empty());
             let refusal =
                 || format!("{name}: no release is queued; `drover rollout diff {name}` shows the current one");

@@ -104,7 +104,7 @@ fn rollout_watch_exit_code_reflects_the_outcome() -> Result<()> {
     refuses_approval(&hub, &["--commit", "HEAD"], "is not a commit id")?;
 
     let invalid = hub.commit("web/server.yaml", &SERVER.replace("${size|json}", "many"))?;
-    wait_for("the third rollout", || Ok(rollout(&hub, "web")?["commit"] == invalid.as_str()))?;
+    wait_for("the third commit", || Ok(hub.fleet.status()?["sources"][0]["commit"] == invalid.as_str()))?;
     operate(&hub, &["rollback", "--unpin"])?;
     let mut third = watch("third")?;
     ensure!(third.exit_code()? == Some(1));
@@ -157,7 +157,7 @@ fn operator_actions_control_a_rollout_from_canary_to_rollback() -> Result<()> {
     operate(&hub, &["rollout", "retry", "--cluster", "c"])?;
     wait(&hub, "web", "done", 3)?;
 
-    // Rollback pins the previous completed release. That is the first, because the second was superseded.
+    // Rollback pins the previous completed release. That is the first, because the second was aborted.
     operate(&hub, &["rollback"])?;
     let back = wait(&hub, "web", "done", 3)?;
     ensure!(back["commit"] == first.as_str() && back["is_rollback"] == true, "{back:#}");
@@ -176,6 +176,7 @@ fn check_history(hub: &Hub) -> Result<()> {
     let history: Json = serde_json::from_str(&hub.fleet.drover(&["history", "web", "-o", "json"])?)?;
     let rollouts = history["rollouts"].as_array().context("no rollouts")?;
     let ended: Vec<&str> = rollouts.iter().filter_map(|item| item["state"].as_str()).collect();
-    ensure!(ended == ["running", "done", "done", "superseded", "done"], "{history:#}");
+    // The abort withdrew the second commit too, which had not finished.
+    ensure!(ended == ["running", "done", "done", "aborted", "done"], "{history:#}");
     Ok(())
 }

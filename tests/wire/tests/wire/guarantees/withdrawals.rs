@@ -110,6 +110,8 @@ fn aborted_release_stays_out_when_its_bundle_is_renamed() -> Result<()> {
     shop.await_output("explain s1", "`drover rollout retry main/front`")?;
     shop.keeps(&STORES, "1")?;
     shop.run("rollout retry front")?;
+    // The release keeps the policy that it was made with.
+    shop.approve("front")?;
     shop.reaches(&STORES, "2")
 }
 
@@ -123,7 +125,7 @@ fn aborted_release_stays_out_beside_another_image_and_without_waves() -> Result<
     shop.write("web/templates/proxy.yaml", &config_map("proxy", "2"))?;
     let image = format!("registry.example.com/proxy:2@sha256:{}", "0".repeat(64));
     let commit = shop.fleet.repo.commit(&format!("Update proxy\n\nDrover-Image: proxy {image}"))?;
-    shop.await_output("rollout describe web", &commit[..8])?;
+    shop.await_output("rollout list", &format!("commit {commit:.8} does not revert it"))?;
     shop.policy("prod", "waves: [{}]")?;
     shop.push()?;
     shop.keeps(&STORES, "1")?;
