@@ -31,6 +31,8 @@ struct Findings {
     trying: Clusters,
     starting: Clusters,
     no_evidence: Clusters,
+    /// It has stopped working, but its spoke has not blamed it, as after the outage of a dependency.
+    excused: Clusters,
     suspended: Clusters,
 }
 
@@ -100,10 +102,17 @@ impl Delivery {
         for (version, all) in before.runs.iter() {
             for (stage, own) in before.stage.split(all) {
                 let found = self.findings(id, *version, &own, now);
-                starting.clear(&(&own - &found.starting));
+                // A trial that recovers keeps its count until it passes, so that one which keeps relapsing reaches its deadline.
+                let has_worked = before.flags.get(&Flag::Broken) | before.verdict.get(&Verdict::Passing);
+                starting.clear(&(&own - &found.starting - (has_worked - before.flags.get(&Flag::Passed))));
                 counting |= places::within(&(&found.trying - &found.suspended), &now.online);
                 let deadline = self.deadline(id, *version, *stage);
                 limits.extend((!found.trying.is_empty()).then_some(deadline));
+                // An excuse prevents a rollback, but it must not let the release of a suspect go on.
+                if !found.excused.is_empty() {
+                    let damaged = (&found.excused - &found.suspended) & self.rules.beside_soak(&app);
+                    app.deployments.flags.add(Flag::Broken, &damaged);
+                }
                 let ended = found.rejected | starting.reached(deadline, now.now_secs, found.trying);
                 let failing = &found.failing | &found.outage | &ended;
                 let flags = &mut app.deployments.flags;
@@ -171,6 +180,9 @@ impl Delivery {
                 found.outage |= with(Status::Outage);
                 found.own_fault |= with(Status::OwnFault);
                 found.failing |= with(Status::Verdict(Reported::Failing)) & running;
+                let degraded = (&starting | &no_evidence) & with(Status::Health(Health::Degraded));
+                let unready = (&starting & with(Status::Health(Health::Progressing))) - with(Status::Fresh);
+                found.excused |= (degraded | unready) & &assigned;
                 found.trying |= &starting - with(Status::Dependency);
                 found.starting |= starting;
                 found.no_evidence |= no_evidence;

@@ -9,7 +9,7 @@ use super::application::Application;
 use super::applications::Applications;
 use super::clusters::{Clusters, Shared, Union};
 use super::column::Column;
-use super::deployments::Verdict;
+use super::deployments::{Flag, Verdict};
 use crate::policy::{Grouping, Selector};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,6 +59,19 @@ impl Hub {
             other.beside(&(own.with_verdict(Verdict::Starting) | own.with_verdict(Verdict::Failing)), app)
         });
         down.union()
+    }
+
+    /// The application's places in which a dependency, or an application with `watch: all`, is soaking.
+    #[must_use]
+    pub fn beside_soak(&self, app: &Application) -> Clusters {
+        let can_break = |other: &&Application| {
+            other.id != app.id && (other.header.declaration.watches_all || app.header.needs.contains(&other.id))
+        };
+        let soaks = self.applications.iter().filter(can_break).map(|other| {
+            let own = &other.deployments;
+            other.beside(&((own.at_least(0) & own.with_verdict(Verdict::Passing)) - own.with_flag(Flag::Passed)), app)
+        });
+        soaks.union()
     }
 
     /// The application that has this name in Git's head, or had it last.
