@@ -132,9 +132,12 @@ impl Scene<'_> {
         let Some(loaded) = step.to.and_then(|to| self.library.variant(&to.variant)) else {
             return all.iter().all(|other| other.to.is_none());
         };
-        let home = self.delivery.bundles[&step.bundle].spec.home;
-        let dependencies =
-            loaded.meta.depends_on.iter().filter_map(|dependency| self.delivery.names.get(&dependency.bundle));
+        let spec = &self.delivery.bundles[&step.bundle].spec;
+        let home = spec.home;
+        // A variant does not name the dependencies with `sameLabel`.
+        let at_site = spec.depends_on.iter().filter(|own| own.same_label.is_some()).map(|own| &own.bundle);
+        let names = loaded.meta.depends_on.iter().map(|own| &own.bundle).chain(at_site);
+        let dependencies = names.filter_map(|name| self.delivery.names.get(name));
         dependencies.filter(|id| self.delivery.bundles[*id].spec.home == home).all(|id| {
             let running = self.delivery.bundles[id].running(step.cluster);
             all.iter().all(|other| other.bundle != *id || other.to.is_none())

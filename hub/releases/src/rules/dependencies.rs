@@ -21,7 +21,11 @@ fn waiting_for(turn: Turn<'_>, dependency: &Dependency, among: &Clusters) -> Clu
         return &subject - places::within(&subject, &places::clusters_of(&ready));
     }
     let sites = hub.labels.groups(dependency.sites.as_ref()).filter(|site| !site.is_disjoint(&subject));
-    let needed = sites.clone().union() & turn.scene.sites(Site::Managed) & theirs;
+    let mut needed = sites.clone().union() & turn.scene.sites(Site::Managed) & theirs;
+    // An application moves as a whole in each cluster, so its dependents cannot wait for each other.
+    if other.id == turn.app().id {
+        needed -= hub.labels.select(&dependency.selector);
+    }
     let behind = &needed - ready(turn, dependency, other, &needed);
     sites.filter(|site| !site.is_disjoint(&behind)).union() & &subject
 }
