@@ -145,7 +145,8 @@ SYSTEM_TESTS = binary(/^(kubernetes|tools)$$/) or binary_id(=tests-cluster) \
   or test(a_registry_serves_each_architecture) or test(the_ledger_loads_from_secrets)
 # The system tests that CI runs.
 SMOKE_TESTS = binary(=kubernetes) and test(/^(main_job|conformance)::/) or binary(=wire) and test(/^timeline::/)
-# Only `make test-sweeps` runs these; none is a unit test. Of the saved months and seeds, `make test` keeps every tenth.
+# Only `make test-sweeps` runs these; none is a unit test. Of the saved months and seeds, `make test` keeps every tenth,
+# and only `make test-full` plays the rest.
 SLOW_TESTS = binary(=saved) and not test(/0$$/) \
   or binary(=wire) and test(/^guarantees::/) and not test(rename_keeps_the_way_back) \
   or binary(=sim) and test(/^(guarantees|histories|sim)::/) and not ($(SWEEP_TESTS)) \
@@ -165,6 +166,7 @@ SWEEP_TESTS = binary(=sim) and test(/many_seeds|seeds_with_freezes|generated_mon
   or test(amended_goals_equal) or test(reused_work_equals)
 
 SELECTED = $(if $(ONLY),and ($(ONLY)))
+WITHOUT_SAVED = $(if $(DROVER_TEST_FULL),,and not binary(=saved))
 # --test-threads counts slots, and most tests take four; see .config/nextest.toml.
 THREADS = --test-threads $$(($$(nproc) * 8))
 QUICK_PACKAGES = --workspace --exclude tests-bench --exclude tests-cluster --exclude tests-node
@@ -185,7 +187,7 @@ test-sweeps:
 	$(REQUIRE) quick $(if $(ONLY),--some)
 	$(MAKE) build-tests
 	DROVER_TEST_SWEEPS=1 $(TESTKUBE) test --tier quick --workspace $(THREADS) \
-	  --filterset '($(SWEEP_TESTS) or $(SLOW_TESTS) or package(tests-bench)) $(SELECTED)'
+	  --filterset '($(SWEEP_TESTS) or $(SLOW_TESTS) or package(tests-bench)) $(or $(SELECTED),$(WITHOUT_SAVED))'
 	$(if $(ONLY),,$(CARGO) test --quiet --workspace --doc)
 
 # Installing the tools first keeps a Go build from starving running tests.

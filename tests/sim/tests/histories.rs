@@ -73,16 +73,17 @@ fn a_rollback_spares_the_site_that_its_target_cut_off() {
 }
 
 #[test]
-fn an_aborted_release_stays_out_until_a_retry_or_a_fix() {
+fn an_aborted_release_stays_out_until_a_retry_or_an_approved_fix() {
     let setup = Setup { has_assets: true, ..plain() };
     let other_image = Edit::UpdateImage(Image::Default, Quality::Good);
     let edits = [other_image, Edit::SetAllAtOnce(true), Edit::SplitOrMerge(false), Edit::Rename, Edit::RenameFolder];
     for edit in edits.into_iter().take(tests_sweep::sample_or_whole(1, edits.len())) {
         let actions = [GOOD, ABORT, Action::Commit(edit), Action::Ship];
         assert_eq!(manifests(setup, &actions, "store2"), [0], "{edit:?}");
-        let then = |next| manifests(setup, &[&actions[..], &[next, Action::Ship]].concat(), "store2");
-        assert_eq!(then(steer(Verb::Retry(None))), [0, 1], "{edit:?}");
-        assert_eq!(then(GOOD), [0, 3], "{edit:?}");
+        let then = |next: &[Action]| manifests(setup, &[&actions[..], next, &[Action::Ship]].concat(), "store2");
+        assert_eq!(then(&[steer(Verb::Retry(None))]), [0, 1], "{edit:?}");
+        assert_eq!(then(&[GOOD]), [0], "{edit:?}");
+        assert!(matches!(then(&[GOOD, steer(Verb::APPROVE)])[..], [0, 3 | 4]), "{edit:?}");
     }
 }
 
@@ -151,19 +152,20 @@ fn a_new_store_gets_what_its_peers_run_after_a_rollback_across_a_split() {
 }
 
 #[test]
-fn a_rollback_after_an_automatic_one_returns_to_the_last_completed_release() {
+fn a_rollback_after_an_automatic_one_goes_further_back_only_to_a_named_commit() {
     let setup = Setup { approves_rest: true, rolls_back: true, ..plain() };
-    let actions = [GOOD, Action::Settle, release(Quality::Bad), Action::Settle, steer(Verb::RollBack(None))];
-    assert_eq!(manifests(setup, &actions, "store1"), [0, 1, 0]);
+    let actions = |to| [GOOD, Action::Settle, release(Quality::Bad), Action::Settle, steer(Verb::RollBack(to))];
+    assert_eq!(manifests(setup, &actions(None), "store1"), [0, 1]);
+    assert_eq!(manifests(setup, &actions(Some(2)), "store1"), [0, 1, 0]);
 }
 
 const OPEN_STORE: Action = Action::Commit(Edit::AddCluster("store4", Labels::STORE));
 
 #[test]
-fn a_new_store_gets_what_its_peers_run_although_the_restored_stage_promotes_nothing() {
+fn a_new_store_waits_while_its_peers_are_held_after_a_restore() {
     let before = [GOOD, Action::Ship, release(Quality::Bad), Action::Settle];
     let actions = [&before[..], &[Action::BackUp, Action::Restore, Action::ResumeHub, OPEN_STORE]].concat();
-    assert_eq!(manifests(Setup { has_store_ids: true, ..Setup::default() }, &actions, "store4"), [1]);
+    assert_eq!(manifests(Setup { has_store_ids: true, ..Setup::default() }, &actions, "store4"), [0; 0]);
 }
 
 #[test]

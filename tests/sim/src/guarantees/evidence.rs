@@ -54,13 +54,9 @@ pub(super) fn earlier_waves_have_soaked(past: &Past, delivery: &Delivery) -> Ver
     let is_hotfix = past.was_ordered(app, origin.at, |verb| matches!(verb, Verb::Hotfix(_)));
     past.for_some_commit(delivery, |push| {
         let own = (delivery.bundle.stage, wave_of(past, delivery, push));
-        for cluster in
-            origin.tree.clusters.keys().filter(|cluster| !past.was(Condition::Relabelled(cluster), origin.at))
-        {
+        for cluster in origin.tree.clusters.keys().filter(|cluster| past.is_established(cluster, origin.at)) {
             let theirs = position(past, app, past.labels(cluster));
             let is_left_out = past.was_ordered(app, 0, |verb| verb == Verb::Skip(cluster) || verb == Verb::Resume)
-                || past.was(Condition::Observing(cluster), origin.at)
-                || past.was(Condition::HubPaused, origin.at) && past.was(Condition::Joined(cluster), origin.at)
                 || is_hotfix && theirs.0 != own.0;
             let is_witness = |run: &Run| {
                 let was_in_wave = positions(past, app, run.cluster, origin).any(|position| position == theirs);

@@ -14,6 +14,8 @@ pub struct Recovery {
     is_held: bool,
     /// Clusters that an operator has removed during the pause.
     leaving: BTreeSet<String>,
+    /// Their entries are only compared, so a change of those changes no cluster.
+    observing: BTreeSet<String>,
 }
 
 impl Recovery {
@@ -22,6 +24,8 @@ impl Recovery {
         if !self.is_held {
             return self.leaving.clear();
         }
+        self.observing =
+            after.clusters().iter().filter(|(_, known)| known.observing).map(|(name, _)| name.clone()).collect();
         for (name, known) in after.clusters().iter().filter(|(_, known)| known.leaving.is_some()) {
             if before.clusters().get(name).is_some_and(|earlier| earlier.leaving != known.leaving) {
                 self.leaving.insert(name.clone());
@@ -40,7 +44,7 @@ impl Invariant for Recovery {
             Occurrence::Applied { before, after, .. } => self.update(before, after),
             Occurrence::Recovered => self.is_held = true,
             Occurrence::HubSent { cluster, message: ToSpoke::Delta(delta), .. } if self.is_held => {
-                if self.leaving.contains(*cluster) {
+                if self.leaving.contains(*cluster) || self.observing.contains(*cluster) {
                     return Ok(());
                 }
                 // The hub may resend entries that a spoke lost, and may complete a removal.

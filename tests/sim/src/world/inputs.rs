@@ -93,10 +93,18 @@ impl World {
     pub(super) fn check_idle(&mut self, fleet: &Fleet) {
         let (planned, ()) = decisions::preview(fleet, self.bodies.library(), &self.planner_inputs(), |_| ());
         let missed = planned.delivery().rows_since(fleet.delivery());
-        // A cluster that has its goal, or is removing the bundle, waits for nothing at the hub.
-        let waiting =
-            self.outdated().into_iter().filter(|(_, view)| view.hold.is_none() && view.variant != view.goal_variant);
-        let unexplained = Vec::from_iter(waiting.map(|(cluster, view)| format!("{} in {cluster}", view.bundle)));
+        // A cluster that has its goal, or is removing the bundle, waits for nothing at the hub. Nor does one that is reconnecting.
+        let connected = self.planner_inputs().circumstances(fleet).connected;
+        let is_connected =
+            |name: &String| fleet.clusters().get(name).is_some_and(|known| connected.contains(known.number));
+        let mut waiting = self.outdated();
+        waiting.retain(|(cluster, view)| {
+            view.hold.is_none() && view.variant != view.goal_variant && is_connected(cluster)
+        });
+        let describe = |(cluster, view): &(String, BundleView)| {
+            format!("{} in {cluster}, at {:?}, with {:?}", view.bundle, view.variant, self.waiting(fleet, &view.bundle))
+        };
+        let unexplained = Vec::from_iter(waiting.iter().map(describe));
         self.check_invariants(&Occurrence::Idle { missed: &missed, unexplained: &unexplained });
     }
 }

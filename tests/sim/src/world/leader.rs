@@ -25,7 +25,7 @@ pub(super) struct LeaderState {
     requesters: Callers<Option<Requester>>,
     pub(super) in_flight: Option<Vec<u8>>,
     is_proposal_scheduled: bool,
-    /// Whether the queue may hold commands of the poller.
+    /// Whether the poller is at work, so that the defects of Git's head may be out of date.
     pub(super) is_publishing: bool,
     pub(super) liveness: LivenessTracker,
     pub(super) published: Option<Published>,
@@ -75,7 +75,7 @@ impl World {
             requesters: Callers::default(),
             in_flight: None,
             is_proposal_scheduled: false,
-            is_publishing: false,
+            is_publishing: true,
             checked_idle: (0, 0),
             liveness: LivenessTracker::default(),
             published: None,
@@ -178,6 +178,8 @@ impl World {
             let state = (fleet.revision(), now / 60_000);
             if self.now.is_multiple_of(4)
                 && lead.queue.is_empty()
+                && !lead.is_publishing
+                && !self.script.source.has_backfilled
                 && std::mem::replace(&mut lead.checked_idle, state) != state
             {
                 let fleet = fleet.clone();

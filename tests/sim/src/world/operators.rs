@@ -89,7 +89,7 @@ impl World {
             self.submit_operator_request(Event::HubResumed, OperatorAction::ResumeHub);
         }
         if !self.is_injecting_faults || self.rng.chance(300) {
-            self.repo.fix_names(&self.take_findings().defects);
+            self.fix_defects();
         }
         self.approve(&fleet);
         self.act_on_freezes(&fleet);

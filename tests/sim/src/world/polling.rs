@@ -114,8 +114,16 @@ impl World {
         Publication { defects: Some(Arc::new(encode)), ..publication }
     }
 
-    pub(super) fn take_findings(&self) -> Findings {
-        self.findings.lock().map(|mut own| std::mem::take(&mut *own)).unwrap_or_default()
+    /// Commits what the defects of the head ask for.
+    pub(super) fn fix_defects(&mut self) {
+        let published = self.leader_state().and_then(|lead| lead.published.as_ref());
+        if published.is_some_and(|published| published.commit == self.repo.commit_id()) {
+            self.repo.fix_names(&self.findings().defects);
+        }
+    }
+
+    pub(super) fn findings(&self) -> Findings {
+        self.findings.lock().map(|own| own.clone()).unwrap_or_default()
     }
 }
 

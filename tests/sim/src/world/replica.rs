@@ -34,6 +34,16 @@ impl StatusSource for Replica<'_> {
     }
 
     fn defects(&self, _: &Digest) -> BTreeMap<String, Defect> {
+        if !self.0.script.is_active {
+            let defect = |message| Defect { message, reason: None, since_unix_millis: None };
+            return self
+                .0
+                .findings()
+                .defects
+                .iter()
+                .map(|found| (found.bundle().to_owned(), defect(found.to_string())))
+                .collect();
+        }
         let errors = self.0.script.source.defects.defects.iter().rev().filter(|defect| !defect.note);
         let by_bundle = errors.filter_map(|defect| {
             let shown = Defect { message: defect.message.clone(), reason: defect.reason, since_unix_millis: None };

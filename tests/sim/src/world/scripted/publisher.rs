@@ -1,5 +1,6 @@
 //! Publishes a team's commits with the hub's own parser and goals, in the same order as the server.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -35,8 +36,10 @@ pub(in crate::world) struct Source {
     /// The clusters for which goals were last computed.
     clusters: Vec<ClusterFacts>,
     computed: Option<Computed>,
+    /// The bundles that have been held since an edit, which counts when they are published.
+    unpublished: BTreeSet<String>,
     /// Whether an earlier commit has been rendered since the last publish.
-    pub(super) has_backfilled: bool,
+    pub(in crate::world) has_backfilled: bool,
     /// The cluster whose late values are not checked for now.
     pub(super) delayed: Option<Cluster>,
     /// How often the hub has begun to render the same files differently.
@@ -163,11 +166,15 @@ impl World {
         let publication =
             self.publication(SourceGoals { removed_commits, ..SourceGoals::new(goals, &parsed.catalog) }.into());
         if let Some(lead) = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()) {
+            lead.is_publishing = true;
             lead.push_publication(publish, publication);
         }
         self.await_commands();
-        defects.extend(self.take_findings().describe(&parsed.catalog, &defects));
+        defects.extend(self.findings().describe(&parsed.catalog, &defects));
         self.script.source.defects = HeadDefects { defects, earlier };
+        if let Some(lead) = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()) {
+            lead.is_publishing = false;
+        }
         missing
     }
 
@@ -218,16 +225,20 @@ impl World {
         });
         // Without an earlier computation, the hub has been upgraded or restored.
         let origin = if last.is_none() && self.is_head_accepted() { Origin::Inherited } else { Origin::Commit };
-        let is_edited = last.is_none() || !self.is_head_accepted();
+        let is_new = last.is_none() || !self.is_head_accepted();
+        let unpublished = std::mem::take(&mut self.script.source.unpublished);
+        let is_edited = |name: &str| is_new || unpublished.contains(name);
         let mut bodies = NewBodies::new();
         let mut goals = desired::goals_after(inputs, &Guard::default(), last, |name, goal| {
             let per_cluster = goal.per_cluster.clone();
             let mut desired = Desired::new(self.hub.committed.delivery(), &parsed.catalog, name, goal, &mut bodies);
-            desired.inputs = hub_delivery::Inputs { is_edited, origin, foreign: None };
+            desired.inputs = hub_delivery::Inputs { is_edited: is_edited(name), origin, foreign: None };
             plan.add(name, &desired, &per_cluster);
             desired
         });
         plan.finish(&mut goals);
+        let held = goals.held.keys().chain(goals.awaited.keys());
+        self.script.source.unpublished = held.filter(|name| is_edited(name)).cloned().collect();
         bodies.into_values().for_each(|(_, body)| _ = self.bodies.add(body));
         let clusters = inputs.clusters.to_vec();
         self.script.source.computed = Some(Computed { parsed: Rc::clone(parsed), clusters, cache: goals.take_cache() });
