@@ -182,3 +182,13 @@ fn an_edit_that_concerns_only_a_later_cluster_becomes_a_release_when_it_joins() 
     assert_eq!(fleet.tags("web"), "1 1 1 -");
     assert_eq!(fleet.approve("web").settle().tags("web"), "1 1 1 1");
 }
+
+#[test]
+fn wider_targets_are_a_release_while_the_last_one_awaits_its_approval() {
+    let mut fleet = three_clusters("");
+    fleet.policy("default", &two_waves("", APPROVAL));
+    fleet.bundle("web", "targets: [{selector: {matchLabels: {ring: canary}}}]").image("web", "1").push().settle();
+    fleet.bundle("web", "").push().settle();
+    assert_eq!(fleet.tags("web"), "1 - -");
+    assert_eq!(fleet.approve("web").settle().tags("web"), "1 1 1");
+}

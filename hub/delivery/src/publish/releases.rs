@@ -28,7 +28,7 @@ impl Delivery {
         let is_due = is_due || app.live().last().is_none_or(|newest| self.has_forbidden_policy(id, newest, head));
         let goals = self.next_goals(id, newest.as_deref(), head.labels.all());
         let scope = goals.iter().map(|(_, _, changed)| changed).union();
-        if !is_due && goals.iter().all(|(member, _, changed)| self.awaits_backfill(*member, newest.as_deref(), changed)) {
+        if !is_due && goals.iter().all(|(member, _, changed)| self.awaits_backfill(*member, head, newest.as_deref(), changed)) {
             return false;
         }
         let known =
@@ -60,8 +60,11 @@ impl Delivery {
     }
 
     /// Whether the newest release has yet to be rendered for all these places. The head may well give them the same, so only
-    /// a publish after their backfill can tell.
-    fn awaits_backfill(&self, id: BundleId, newest: Option<&Release>, among: &Clusters) -> bool {
+    /// a publish after their backfill can tell. But an edit that arrives together with new places is likely to be about them.
+    fn awaits_backfill(&self, id: BundleId, head: Head<'_>, newest: Option<&Release>, among: &Clusters) -> bool {
+        if head.goals.bundles.get(&self.bundles[&id].spec.name).is_some_and(|desired| desired.inputs.is_edited) {
+            return among.is_empty();
+        }
         let goal = newest.and_then(|newest| self.bundles[&id].goals.get(&newest.content));
         among.iter().all(|place| goal.and_then(|goal| goal.get(place)) == Some(unrendered()))
     }
