@@ -38,8 +38,6 @@ fn clusters() -> impl Iterator<Item = (String, &'static str)> {
 
 fn declarations() -> String {
     let mut text = BUNDLE.to_owned();
-    // If the commit changed no earlier cluster, the first new one would get the commit before it (rule 5).
-    text += "---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: a}\n";
     for (name, labels) in clusters() {
         text += "---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\n";
         text += &format!("metadata: {{name: {name}, labels: {{{labels}}}}}\n");
