@@ -134,7 +134,6 @@ impl PlannerInputs {
         self.minute == other.minute && self.maintenance == other.maintenance
     }
 
-
     fn gate(&self, windows: &[Window]) -> Gate {
         self.minute.map_or(Gate::Closed(None), |minute| window::gate(windows, minute * 60_000))
     }
@@ -173,8 +172,6 @@ impl PlannerInputs {
         let Windowed { open, closed } = &self.gates().clusters;
         clusters - open - closed
     }
-
-
 }
 
 /// Collects the clusters' maintenance windows. If two sources declare windows for a cluster, the first wins.

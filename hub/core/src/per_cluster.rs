@@ -23,10 +23,11 @@ use hub_desired::source::catalog::spec::RolloutPolicySpec;
 use hub_desired::source::catalog::{Catalog, DefectReason};
 use hub_desired::waves::{Candidate, assign_groups};
 use hub_releases::facts::{Site, places};
-pub use progress::{STILL_RENDERING, describe_late_checks, describe_rendering, rendering_progress};
+pub use progress::{describe_late_checks, describe_rendering, rendering_progress};
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
+pub use crate::publish::STILL_RENDERING;
 use crate::state::Fleet;
 
 /// The per-cluster renderings of one bundle that start with a commit. The leader requests the others.

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use clusters::cluster_facts;
 pub use earlier_heads::{EarlierHead, earlier_heads};
-pub use findings::Findings;
+pub use findings::{Findings, STILL_RENDERING};
 use hub_delivery::Desired;
 use hub_desired::desired::{DeployedBundles, GoalCache, Goals};
 use hub_desired::sorted::aligned;
@@ -107,7 +107,11 @@ pub fn over_bundle_limit(fleet: &Fleet, goals: &Goals<Desired>) -> Vec<String> {
     for (name, bundle) in fleet.bundles().filter(|(_, bundle)| !bundle.wanted.is_empty()) {
         deployed.names.insert(name);
         if Some(bundle.spec.source()) != own {
-            bundle.wanted.clusters().iter().for_each(|cluster| *deployed.from_other_sources.entry(cluster).or_default() += 1);
+            bundle
+                .wanted
+                .clusters()
+                .iter()
+                .for_each(|cluster| *deployed.from_other_sources.entry(cluster).or_default() += 1);
         }
     }
     deployed.over_limit(goals, |desired| desired.wanted.clusters())

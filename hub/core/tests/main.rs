@@ -4,6 +4,7 @@
 mod corruption;
 mod deletions;
 mod fleet_time;
+mod history;
 mod hub;
 mod membership;
 mod metric_gates;

@@ -30,7 +30,8 @@ impl Delivery {
 
     /// Holds a new application if the lost hub may have known it, and stopped it. `before` is the state before the publish.
     pub(crate) fn hold_if_restored(&mut self, before: &Self, source: &str, id: AppId) {
-        let mut unread = before.rules.applications.iter().filter(|app| app.header.first_release > 0 && app.live().is_empty());
+        let mut unread =
+            before.rules.applications.iter().filter(|app| app.header.first_release > 0 && app.live().is_empty());
         if before.rules.awaits_resume
             || unread.any(|app| before.members(app.id).any(|(_, bundle)| bundle.spec.source() == source))
         {

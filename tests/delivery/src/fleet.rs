@@ -213,7 +213,8 @@ impl Fleet {
 
     fn circumstances(&self) -> Circumstances {
         let root = self.git.repository.head(ROOT_SOURCE).expect("nothing has been pushed");
-        let managed = Clusters::from_iter(self.cluster_facts().iter().map(|cluster| cluster.number)) - &self.holds.observing;
+        let managed =
+            Clusters::from_iter(self.cluster_facts().iter().map(|cluster| cluster.number)) - &self.holds.observing;
         let in_window = managed.iter().filter(|number| {
             let windows = &root.catalog.clusters[&self.members[*number as usize].name].spec.maintenance;
             !windows.is_empty() && gate(windows, self.unix_millis()) == Gate::Open

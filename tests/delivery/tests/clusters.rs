@@ -175,7 +175,9 @@ fn a_comment_and_then_a_join_make_no_release() {
 #[test]
 fn an_edit_that_concerns_only_a_later_cluster_becomes_a_release_when_it_joins() {
     let mut fleet = three_clusters("");
-    let targets = |rings: &str| format!("targets: [{{selector: {{matchExpressions: [{{key: ring, operator: In, values: [{rings}]}}]}}}}]");
+    let targets = |rings: &str| {
+        format!("targets: [{{selector: {{matchExpressions: [{{key: ring, operator: In, values: [{rings}]}}]}}}}]")
+    };
     fleet.bundle("web", &targets("canary, rest")).image("web", "1").push().settle();
     fleet.policy("default", &two_waves("", APPROVAL)).bundle("web", &targets("canary, rest, lab")).push();
     fleet.cluster("new", "ring: lab").push().settle();

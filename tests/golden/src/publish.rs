@@ -24,13 +24,17 @@ impl SimulatedFleet {
     pub(crate) fn goals(&mut self, tree: &Worktree) -> anyhow::Result<SourceGoals> {
         for (name, goal) in &tree.goals().bundles {
             for (content, _) in &goal.pairs {
-                let rendered = tree.rendered(name, &content.variant).with_context(|| format!("{name} is not rendered"))?;
+                let rendered =
+                    tree.rendered(name, &content.variant).with_context(|| format!("{name} is not rendered"))?;
                 self.replica.bodies.insert(rendered.variant.digest(), rendered.variant.encode().into());
-                self.replica.bodies.extend(rendered.objects.iter().map(|object| (object.digest, Arc::clone(&object.body))));
+                self.replica
+                    .bodies
+                    .extend(rendered.objects.iter().map(|object| (object.digest, Arc::clone(&object.body))));
             }
         }
         let mut bodies = NewBodies::new();
-        let goals = tree.goals().clone().map(|name, goal| self.desired(tree, name, Arc::unwrap_or_clone(goal), &mut bodies));
+        let goals =
+            tree.goals().clone().map(|name, goal| self.desired(tree, name, Arc::unwrap_or_clone(goal), &mut bodies));
         self.replica.bodies.extend(bodies.into_iter().map(|(digest, (_, body))| (digest, body.into())));
         Ok(SourceGoals::new(goals, tree.catalog()))
     }
@@ -60,8 +64,14 @@ impl SimulatedFleet {
         let clusters = Vec::from_iter(tree.clusters().iter().filter_map(numbered));
         let (body, gap) = (commit.as_bytes().to_vec(), tree.goals().gap(tree.catalog(), &clusters));
         let defects = Digest::of(&body);
-        let command =
-            Publish { source: SOURCE.into(), commit: commit.into(), catalog: defects, defects, gap, ..Publish::default() };
+        let command = Publish {
+            source: SOURCE.into(),
+            commit: commit.into(),
+            catalog: defects,
+            defects,
+            gap,
+            ..Publish::default()
+        };
         let findings = Arc::new(Mutex::new(Findings::default()));
         let shared = Arc::clone(&findings);
         let record = move |found: &Findings| {
@@ -94,7 +104,9 @@ impl SimulatedFleet {
                 let unknown = Pair { variant: withheld::digest(), ..unrendered() };
                 Some(pairs.find(|pair| *pair != unrendered()).unwrap_or(unknown))
             };
-            Backfill::answering(&request, pair_of).into_iter().for_each(|one| self.proposals.push(Command::Backfill(one)));
+            Backfill::answering(&request, pair_of)
+                .into_iter()
+                .for_each(|one| self.proposals.push(Command::Backfill(one)));
         }
     }
 }

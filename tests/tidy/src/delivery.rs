@@ -1,8 +1,8 @@
-//! Keeps the types of `delivery` and the planner small.
+//! Keeps the types of the release rules small.
 
 use std::collections::BTreeMap;
 
-const FOLDERS: [&str; 2] = ["hub/core/src/state/delivery/", "hub/core/src/planner"];
+const FOLDERS: [&str; 1] = ["hub/releases/src/"];
 const METHODS_MAX: usize = 60;
 
 /// Takes the path and text of each Rust file that is not a test file.
@@ -33,7 +33,7 @@ mod tests {
     fn counts_span_files() {
         let methods = format!("impl<'a> Bundle<'a> {{\n{}}}\n", "    fn f() {}\n".repeat(31));
         let count = |paths: [&str; 2], text: &str| violations(paths.map(|path| (path, text)).into_iter()).len();
-        let (own, planner) = ("hub/core/src/state/delivery/bundle.rs", "hub/core/src/planner.rs");
+        let (own, planner) = ("hub/releases/src/rules/turn.rs", "hub/releases/src/planning.rs");
         assert_eq!((count([own, planner], &methods), count([own, "hub/cli/src/main.rs"], &methods)), (1, 0));
     }
 }

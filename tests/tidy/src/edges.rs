@@ -90,6 +90,7 @@ const PURE_USES: &[&str] = &[
     "schemars",
     "serde",
     "serde-saphyr",
+    "serde_bytes",
     "serde_json",
     "sha2",
     // Only to run CEL on a larger stack.

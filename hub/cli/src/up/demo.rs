@@ -184,7 +184,8 @@ impl Demo {
     }
 
     async fn break_hardware(&mut self) -> Result<()> {
-        let has_mirrors = fs::read_to_string(self.fleet.source().join(BUNDLE_FILE)).is_ok_and(|text| text.contains(BAD_MIRROR));
+        let has_mirrors =
+            fs::read_to_string(self.fleet.source().join(BUNDLE_FILE)).is_ok_and(|text| text.contains(BAD_MIRROR));
         ensure!(has_mirrors, "this example is from an older Drover\nrun `drover up` with a new --dir");
         let commit = self.ship(Story::Hardware).await?;
         // The hint compares the failed stores with the healthy ones, so all must have reported.

@@ -83,8 +83,10 @@ async fn review_earlier(client: &Client, at: &Location, rollout: &RolloutDetails
         all_clusters: true,
         ..<_>::default()
     };
-    let (found, commits) =
-        tokio::try_join!(client.get_rollout_changes(request), client.commits(vec![(&rollout.bundle, &earlier.commit)]))?;
+    let (found, commits) = tokio::try_join!(
+        client.get_rollout_changes(request),
+        client.commits(vec![(&rollout.bundle, &earlier.commit)])
+    )?;
     let facts = vec![
         ("Bundle", html! { (rollout.bundle) }),
         ("Commit", view::commit_in_full(&earlier.commit, &commits)),

@@ -59,7 +59,7 @@ fn principal(kind: SubjectKind, issued_unix_millis: u64) -> Principal {
         matched: Vec::new(),
         subject,
         groups: Vec::new(),
-        answer: None,
+
         role: None,
         credential: None,
         issued_unix_millis,

@@ -58,7 +58,8 @@ pub fn publish(turn: &mut Turn<'_>, command: &mut Publish, publication: Publicat
     let found = turn.delivery.publish(turn.library, head);
     let specs = turn.delivery.bundles.values().map(|bundle| &bundle.spec);
     let rerendered = specs.filter(|spec| spec.is_rerendered && spec.source() == command.source);
-    let findings = Findings { defects: found, rerendered: BTreeSet::from_iter(rerendered.map(|spec| spec.name.clone())) };
+    let findings =
+        Findings { defects: found, rerendered: BTreeSet::from_iter(rerendered.map(|spec| spec.name.clone())) };
     if let Some(encode) = defects.filter(|_| findings != Findings::default()) {
         command.defects = turn.library.add(BodyKind::Defects, encode(&findings));
     }

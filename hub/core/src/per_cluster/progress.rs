@@ -2,8 +2,7 @@
 
 use proto_model::plural::counted;
 
-/// The message of a `DefectReason::Rendering`. Do not reword it: 0.1.0 has stored it without the reason.
-pub const STILL_RENDERING: &str = "is still being rendered";
+use super::STILL_RENDERING;
 
 /// The end of such a defect's message, from its colon on. It is only shown.
 #[must_use]

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use hub_delivery::Defect as Found;
 use hub_desired::source::catalog::{Catalog, Defect, DefectReason};
 
-use crate::per_cluster::STILL_RENDERING;
+/// The message of a `DefectReason::Rendering`. Do not reword it: 0.1.0 has stored it without the reason.
+pub const STILL_RENDERING: &str = "is still being rendered";
 
 /// What only the hub's state shows about a head.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,7 +44,9 @@ impl Findings {
                     || !catalog.bundles.contains_key(other)
                     || self.defects.iter().any(|own| own.bundle() == other);
                 match (is_broken, is_rendering.is_empty()) {
-                    (true, _) => item.defect("", format!("waits for {other}, which has a defect; fix that bundle first")),
+                    (true, _) => {
+                        item.defect("", format!("waits for {other}, which has a defect; fix that bundle first"))
+                    }
                     (false, true) => return None,
                     (false, false) => {
                         let message = format!("{STILL_RENDERING}: it is released together with {other}");

@@ -129,7 +129,7 @@ impl<'a> Stage<'a> {
         let own = &self.app.deployments;
         let current =
             own.runs.split(self.places()).filter_map(|(version, _)| version.release).max().ok_or(Refusal::NoWayBack)?;
-                let can_stay = current < last && self.app.releases[current].is_open(self.stage);
+        let can_stay = current < last && self.app.releases[current].is_open(self.stage);
         if can_stay && self.standing() == Some(Standing::RolledBack) {
             return Ok(Command::RollBack { base: Some(current), last });
         }
@@ -139,7 +139,11 @@ impl<'a> Stage<'a> {
             .map(|release| release.number);
         let has_adopted = own.worked.split(self.places()).any(|((_, version), _)| version.release.is_none());
         if base.is_none() && !has_adopted {
-            return if can_stay { Ok(Command::RollBack { base: Some(current), last }) } else { Err(Refusal::NoWayBack) };
+            return if can_stay {
+                Ok(Command::RollBack { base: Some(current), last })
+            } else {
+                Err(Refusal::NoWayBack)
+            };
         }
         Ok(Command::RollBack { base, last: last.max(current) })
     }

@@ -115,7 +115,8 @@ impl Desired {
             desired.application.clone_from(&item.spec.application);
             desired.promoted_from = item.spec.promoted_from.as_ref().map(full);
             let dependencies = item.spec.depends_on.iter();
-            desired.depends_on = dependencies.map(|own| DependsOn { bundle: full(&own.bundle), ..own.clone() }).collect();
+            desired.depends_on =
+                dependencies.map(|own| DependsOn { bundle: full(&own.bundle), ..own.clone() }).collect();
         }
         desired
     }

@@ -117,7 +117,8 @@ impl Delivery {
             let declared = head.goals.bundles.get(name).map(|desired| &desired.application);
             let application = declared.or_else(|| head.goals.held.get(name)).and_then(Option::as_ref);
             let fellows = own.iter().filter(|spec| application.is_some() && spec.application.as_ref() == application);
-            let homes = fellows.copied().chain(self.named(name).map(|bundle| &bundle.spec)).filter_map(|spec| spec.home);
+            let homes =
+                fellows.copied().chain(self.named(name).map(|bundle| &bundle.spec)).filter_map(|spec| spec.home);
             causes.extend(homes.map(|home| (home.app, name)));
         }
         for (name, former) in unknown.iter().filter_map(|name| Some((name, self.named(name)?))) {

@@ -24,7 +24,8 @@ impl Naming<'_> {
         let head = self.head;
         let own = delivery.bundles.iter().filter(|(_, bundle)| bundle.spec.source() == head.source);
         let mut gone = BTreeMap::from_iter(
-            own.filter(|(_, bundle)| !head.goals.lists(&bundle.spec.name)).map(|(id, bundle)| (*id, Arc::clone(bundle))),
+            own.filter(|(_, bundle)| !head.goals.lists(&bundle.spec.name))
+                .map(|(id, bundle)| (*id, Arc::clone(bundle))),
         );
         for former in head.goals.bundles.values().flat_map(|goals| &goals.replaces) {
             gone.retain(|_, bundle| bundle.spec.name != *former);
@@ -53,7 +54,8 @@ impl Naming<'_> {
             bundle.wanted = Pairs::default();
             bundle.edit_spec(|spec| (spec.is_declared, spec.edition) = (false, spec.edition + 1));
         }
-        for id in head.goals.unrendered_keeps.iter().filter_map(|name| delivery.names.get(name).copied()).collect::<Vec<_>>()
+        for id in
+            head.goals.unrendered_keeps.iter().filter_map(|name| delivery.names.get(name).copied()).collect::<Vec<_>>()
         {
             delivery.bundle_mut(id).edit_spec(|spec| spec.unrendered_keep = self.commit);
         }

@@ -28,7 +28,9 @@ impl Delivery {
         let is_due = is_due || app.live().last().is_none_or(|newest| self.has_forbidden_policy(id, newest, head));
         let goals = self.next_goals(id, newest.as_deref(), head.labels.all());
         let scope = goals.iter().map(|(_, _, changed)| changed).union();
-        if !is_due && goals.iter().all(|(member, _, changed)| self.awaits_backfill(*member, head, newest.as_deref(), changed)) {
+        if !is_due
+            && goals.iter().all(|(member, _, changed)| self.awaits_backfill(*member, head, newest.as_deref(), changed))
+        {
             return false;
         }
         let known =

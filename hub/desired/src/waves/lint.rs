@@ -176,7 +176,9 @@ mod tests {
     #[test]
     fn warns_about_rollback_without_a_soak() {
         let notes = |waves: &str| warnings(&format!(r#"{{"waves": {waves}, "onFailure": "rollback"}}"#)).join("\n");
-        assert!(notes(r#"[{"take": 1, "soak": "0s"}, {}]"#).starts_with("spec.onFailure onFailure: rollback has no soak"));
+        assert!(
+            notes(r#"[{"take": 1, "soak": "0s"}, {}]"#).starts_with("spec.onFailure onFailure: rollback has no soak")
+        );
         assert!(notes("[{}]").starts_with("spec.onFailure onFailure: rollback has no soak"));
         assert_eq!(notes(r#"[{"take": 1}, {}]"#), "", "the first of several waves soaks by default");
         assert_eq!(notes(r#"[{"take": 1, "soak": "1m"}, {}]"#), "");

@@ -48,7 +48,14 @@ impl Inviter {
 
     async fn audit(&self, action: OperatorAction, reason: String) -> Result<(), Status> {
         self.leader
-            .operate(OperatorRequest { groups: Vec::new(), request: random(16)?, actor: ACTOR.into(), reason, action })
+            .operate(OperatorRequest {
+                groups: Vec::new(),
+                answer: None,
+                request: random(16)?,
+                actor: ACTOR.into(),
+                reason,
+                action,
+            })
             .await?;
         Ok(())
     }

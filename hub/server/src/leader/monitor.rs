@@ -225,27 +225,3 @@ impl RolloutMonitor {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use hub_core::state::rollout::{Rollout, State};
-    use hub_desired::source::catalog::spec::RolloutPolicySpec;
-
-    use super::*;
-
-    #[test]
-    fn rechecks_bundle_after_it_changes() {
-        let rollout = |state| Rollout {
-            state,
-            ..Rollout::new(1, Digest::default(), Digest::default(), RolloutPolicySpec::built_in())
-        };
-        let bundle = |state| Arc::new(Bundle { rollout: Some(Arc::new(rollout(state))), ..Bundle::new() });
-        let (mut fleet, mut monitor) = (Fleet::new("h"), RolloutMonitor::default());
-        fleet.edit_for_test().bundles.insert("main/web".into(), bundle(State::Done));
-        assert!(!monitor.has_active_rollout(&fleet) && !monitor.has_active_rollout(&fleet));
-        fleet.edit_for_test().bundles.insert("main/web".into(), bundle(State::Running));
-        assert!(monitor.has_active_rollout(&fleet));
-        fleet.edit_for_test().bundles.remove("main/web");
-        assert!(!monitor.has_active_rollout(&fleet) && monitor.idle.is_empty());
-    }
-}

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use hub_core::state::Fleet;
 use hub_delivery::facts::{Bundle, unrendered};
+use hub_desired::desired::{Instance, Purpose, RenderInput};
 use hub_desired::goal::Pair;
 use hub_releases::facts::places;
-use hub_desired::desired::{Instance, Purpose, RenderInput};
 use hub_render::{RenderError, Rendered, instantiate};
 use proto_model::{Digest, Object};
 use tokio::sync::Semaphore;

@@ -48,7 +48,8 @@ pub(super) async fn run(service: Arc<SourceService>, spec: SourceConfig, fetcher
         let mut pause = None;
         for mut request in requests {
             let state = service.log.state();
-            let batch = limits::BACKFILL_CLUSTERS_MIN.max(state.fleet().clusters().len() / limits::BACKFILL_BATCHES_MAX);
+            let batch =
+                limits::BACKFILL_CLUSTERS_MIN.max(state.fleet().clusters().len() / limits::BACKFILL_BATCHES_MAX);
             request.clusters = request.clusters.iter().take(batch).collect();
             let key = (request.bundle.clone(), request.commit.clone());
             if attempts.get(&key).is_some_and(|(last, _)| *last == request) {

@@ -122,6 +122,12 @@ impl World {
 
     pub async fn stop(&mut self) {
         self.hub.take().unwrap().stop().await;
+        // A plan on the blocking pool outlives its task, and keeps the store open. A real hub's process would end.
+        let store = std::fs::File::open(self.hub_dir().root().join("bodies/bodies.redb")).unwrap();
+        let deadline = std::time::Instant::now() + Duration::from_secs(5);
+        while store.try_lock().is_err() && std::time::Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     pub fn running(&self) -> &Running {

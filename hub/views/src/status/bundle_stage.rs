@@ -173,12 +173,16 @@ pub fn behind(delivery: &Delivery, bundle: &Bundle) -> Clusters {
 /// The clusters whose entry differs from Git's head only in the names of bundles. Rule 9: nothing rolls out for that.
 pub(super) fn renamed_only(stage: BundleStage<'_>) -> Clusters {
     let bundle = stage.bundle;
-    let Some((newest, goal)) = stage.newest().and_then(|newest| Some((newest, bundle.goals.get(&newest.content)?))) else {
+    let Some((newest, goal)) = stage.newest().and_then(|newest| Some((newest, bundle.goals.get(&newest.content)?)))
+    else {
         return Clusters::new();
     };
-    let differing = (outdated(bundle) & bundle.assigned()) - bundle.unassigned.all() - bundle.with_status(Status::CutOff);
+    let differing =
+        (outdated(bundle) & bundle.assigned()) - bundle.unassigned.all() - bundle.with_status(Status::CutOff);
     let running = stage.app.running(newest.content, &places::within(stage.places(), &differing));
-    let is_head = |place: &Cluster| goal.get(*place).is_some_and(|pair| Some(pair) == bundle.wanted.get(places::cluster_of(*place)));
+    let is_head = |place: &Cluster| {
+        goal.get(*place).is_some_and(|pair| Some(pair) == bundle.wanted.get(places::cluster_of(*place)))
+    };
     running.iter().filter(is_head).map(places::cluster_of).collect()
 }
 

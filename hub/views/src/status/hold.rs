@@ -113,9 +113,9 @@ impl Case<'_> {
             (EngineHold::Offline, _) if self.view.connection != ConnectionState::Offline => return None,
             (EngineHold::Obstacle(Obstacle::Preparing), _) if !context.now.connected.contains(number) => return None,
             (EngineHold::Defect, _) => self.of_defect().or_else(|| self.of_rename()),
-            (_, HoldKind::Pinned) => {
-                self.commit_beside_pin(stage).and_then(|own| with(format!("this cluster has its content of commit {own:.8}").into()))
-            }
+            (_, HoldKind::Pinned) => self
+                .commit_beside_pin(stage)
+                .and_then(|own| with(format!("this cluster has its content of commit {own:.8}").into())),
             (EngineHold::Skipped, _) => with(advice("", retry(), " includes it again")),
             (EngineHold::Failed, HoldKind::Failed) if wave.is_some_and(|wave| wave.release.is_open(wave.stage)) => {
                 with(advice("push a fix, or try it again with ", retry(), ""))

@@ -107,7 +107,20 @@ impl World {
         let (replica, changes, declared, bundles) = Default::default();
         let (random, queue) = (Random(seed), ProposalQueue::new());
         let fleet = Fleet::new("h");
-        let mut world = Self { random, fleet, replica, changes, queue, declared, bundles, application: &[], apply_rules: 0, size, now_millis: 1, serial: 0 };
+        let mut world = Self {
+            random,
+            fleet,
+            replica,
+            changes,
+            queue,
+            declared,
+            bundles,
+            application: &[],
+            apply_rules: 0,
+            size,
+            now_millis: 1,
+            serial: 0,
+        };
         let (url, reference, path) = Default::default();
         world.queue.push(Command::Source { source: "main".into(), url, reference, path, verified: false });
         let (names, labels) = (vec!["*".into()], BTreeMap::new());
@@ -191,14 +204,16 @@ impl World {
         self.serial += 1;
         let names = (0..own).map(|number| format!("{}-{number}", &bundle["main/".len()..]));
         let objects = Vec::from_iter(names.chain(has_shared.then(|| "shared".into())).map(|name| {
-            let (metadata, data) = (json!({"name": name, "namespace": "shop"}), json!({"edit": self.serial.to_string()}));
+            let (metadata, data) =
+                (json!({"name": name, "namespace": "shop"}), json!({"edit": self.serial.to_string()}));
             Object::new(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})).unwrap()
         }));
         let settings = Settings { apply_rules: self.apply_rules, ..Settings::default() };
         let variant = Variant { settings, objects: objects.iter().map(|object| object.digest).collect() };
         self.replica.bodies.extend(objects.into_iter().map(|object| (object.digest, object.body)));
         self.replica.bodies.insert(variant.digest(), variant.encode().into());
-        self.bundles.insert(bundle, (Pair { variant: variant.digest(), variables: Variables::default().digest() }, policy));
+        self.bundles
+            .insert(bundle, (Pair { variant: variant.digest(), variables: Variables::default().digest() }, policy));
     }
 
     /// Returns the commit's name.
@@ -209,14 +224,19 @@ impl World {
         let targets: roaring::RoaringBitmap = targets.map(|cluster| cluster.number).collect();
         let bundles = self.bundles.iter().map(|(name, (pair, policy))| {
             let is_shared = self.application.contains(name);
-            let policy = if is_shared { self.bundles.get(self.application[0]).and_then(|first| first.1) } else { *policy };
+            let policy =
+                if is_shared { self.bundles.get(self.application[0]).and_then(|first| first.1) } else { *policy };
             let has_dependency = *name == "main/web" && self.bundles.contains_key("main/db");
             let desired = Desired {
                 wanted: [(*pair, targets.clone())].into_iter().collect(),
                 inputs: Inputs { is_edited: true, ..Inputs::default() },
-                policy: Arc::new(policy.map_or_else(RolloutPolicySpec::single_wave, |text| serde_json::from_str(text).unwrap())),
+                policy: Arc::new(
+                    policy.map_or_else(RolloutPolicySpec::single_wave, |text| serde_json::from_str(text).unwrap()),
+                ),
                 application: is_shared.then(|| "shop".into()),
-                depends_on: Vec::from_iter(has_dependency.then(|| serde_json::from_value(json!({"bundle": "main/db"})).unwrap())),
+                depends_on: Vec::from_iter(
+                    has_dependency.then(|| serde_json::from_value(json!({"bundle": "main/db"})).unwrap()),
+                ),
                 ..Desired::default()
             };
             ((*name).to_owned(), desired)
@@ -229,11 +249,18 @@ impl World {
     }
 
     pub(super) fn report(&mut self, cluster: &str, bundle: &str, sync: Sync, health: Health) {
-        let problem = (health != Health::Healthy).then(|| ObjectProblem::new(None, false, format!("{cluster} is {sync}")));
+        let problem =
+            (health != Health::Healthy).then(|| ObjectProblem::new(None, false, format!("{cluster} is {sync}")));
         self.report_problem(cluster, bundle, (sync, health), problem);
     }
 
-    pub(super) fn report_problem(&mut self, cluster: &str, bundle: &str, (sync, health): (Sync, Health), problem: Option<ObjectProblem>) {
+    pub(super) fn report_problem(
+        &mut self,
+        cluster: &str,
+        bundle: &str,
+        (sync, health): (Sync, Health),
+        problem: Option<ObjectProblem>,
+    ) {
         let Some((known, state)) = self.fleet.clusters().get(cluster).zip(self.fleet.bundle(bundle)) else { return };
         let pair = state.running(known.number).and_then(|(_, entries)| entries.pair(known.number));
         let report = Report {
@@ -307,7 +334,7 @@ impl World {
     }
 
     fn operate(&mut self, cluster: String, name: &str) {
-                let steering = self.random.pick(&[
+        let steering = self.random.pick(&[
             RolloutAction::Pause,
             RolloutAction::Resume,
             RolloutAction::Approve { commit: None, wave: None },
@@ -322,16 +349,14 @@ impl World {
         let (scope, duration_millis) = (self.random.pick(&[None, Some(name.to_owned())]), 120_000);
         let action = match self.random.below(14) {
             12 => OperatorAction::Freeze(FreezeAction::Start { spec: Box::default(), duration_millis }),
-            13 => OperatorAction::Freeze(FreezeAction::Expedite {
-                bundle: name.into(),
-                goal: None,
-            }),
+            13 => OperatorAction::Freeze(FreezeAction::Expedite { bundle: name.into(), goal: None }),
             0 => OperatorAction::Suspend { cluster, bundle: scope, duration_millis },
             1 => OperatorAction::RemoveCluster(cluster),
             2 => OperatorAction::ReplaceCluster(cluster),
-            3 | 4 => {
-                OperatorAction::ApproveDeletions { bundle: name.into(), shown: held_digest(&Context::new(&self.fleet, &self.replica).held_deletions(name)) }
-            }
+            3 | 4 => OperatorAction::ApproveDeletions {
+                bundle: name.into(),
+                shown: held_digest(&Context::new(&self.fleet, &self.replica).held_deletions(name)),
+            },
             _ => OperatorAction::Rollout { bundle: name.into(), goal: None, action: steering },
         };
         self.request(action);

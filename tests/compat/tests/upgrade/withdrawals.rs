@@ -115,7 +115,10 @@ pub(crate) fn withdrawn_releases_stay_out_when_their_rendering_changes(from: Bas
     for (name, old) in BUNDLES.into_iter().zip(withdrawn) {
         fleet::wait_for("the new rendering", || Ok(goal(&fleet, name)? != old))?;
         let new = rollout(&fleet, name)?;
-        ensure!(new["state"] == "aborted" || new["is_rollback"] == true, "the new rendering of {name} has started: {new:#}");
+        ensure!(
+            new["state"] == "aborted" || new["is_rollback"] == true,
+            "the new rendering of {name} has started: {new:#}"
+        );
         for cluster in CLUSTERS {
             let expected = variant(&before, cluster, name).context("it was applied")?;
             fleet.wait("the old content", |status| variant(status, cluster, name).as_ref() == Some(&expected))?;

@@ -104,8 +104,11 @@ fn a_team_cannot_deploy_under_its_own_policy() -> Result<()> {
     let declare = |fleet: &Fleet, may: &str, approval: &str| {
         let source =
             declaration("Source", "team", &format!("url: {}, may: {{namespaces: ['*'], {may}}}", team.dir().display()));
-        let policy =
-            declaration("RolloutPolicy", "regulated", &format!("waves: [{{name: all, soak: 0s, {approval}}}, {{name: rest}}]"));
+        let policy = declaration(
+            "RolloutPolicy",
+            "regulated",
+            &format!("waves: [{{name: all, soak: 0s, {approval}}}, {{name: rest}}]"),
+        );
         fleet.repo.write("drover.yaml", &(declaration("Cluster", "a", "") + &source + &policy))?;
         fleet.repo.commit("Declare the team")
     };
@@ -151,7 +154,8 @@ fn a_release_that_only_a_lab_has_run_needs_the_approval_when_its_targets_widen()
                 "switched" if !selector.is_empty() => "approval: none",
                 _ => FOUR_EYES,
             };
-            let waves = format!("waves: [{{selector: {{matchLabels: {{env: lab}}}}, soak: 0s}}, {{name: prod, {approval}}}]");
+            let waves =
+                format!("waves: [{{selector: {{matchLabels: {{env: lab}}}}, soak: 0s}}, {{name: prod, {approval}}}]");
             let spec = format!("path: {name}, rollout: {name}, targets: [{{selector: {{{selector}}}}}]");
             text += &(declaration("RolloutPolicy", name, &waves) + &declaration("Bundle", name, &spec));
         }

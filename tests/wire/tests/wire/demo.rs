@@ -190,7 +190,8 @@ fn after_the_four_stories_two_commands_find_and_undo_the_failure() -> Result<()>
     check_views_of_the_failure(&mut user)?;
 
     let found = user.run("drover status --unhealthy")?;
-    for part in PI_STORES.into_iter().chain([CAUSE, "hardware=pi", "by Drover example: Release 1.27.4 from the stores"]) {
+    for part in PI_STORES.into_iter().chain([CAUSE, "hardware=pi", "by Drover example: Release 1.27.4 from the stores"])
+    {
         ensure!(found.contains(part), "{part}: {found}");
     }
     let undone = user.follow(&found, "drover rollback")?;

@@ -42,9 +42,10 @@ fn joined_clusters_and_other_bundles_do_not_wait_for_the_rest() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.hub_args(&["--web", "127.0.0.1:0"]);
     fleet.use_renderers()?;
-    fleet
-        .repo
-        .write("rollout.drover.yaml", &declaration("RolloutPolicy", "default", "spec: {waves: [{take: 1, soak: 0s}, {}]}"))?;
+    fleet.repo.write(
+        "rollout.drover.yaml",
+        &declaration("RolloutPolicy", "default", "spec: {waves: [{take: 1, soak: 0s}, {}]}"),
+    )?;
     let mut declarations =
         Vec::from_iter((0..998).map(|number| declaration("Cluster", &format!("absent-{number}"), "")));
     declarations.extend(JOINED.map(|name| declaration("Cluster", name, "")));

@@ -72,6 +72,7 @@ mod notifications;
 mod objects;
 mod openapi;
 mod partitions;
+mod plan;
 mod policies;
 mod ports;
 mod preflight;

@@ -100,7 +100,7 @@ fn rollback_restores_the_variables_of_the_named_commit() -> Result<()> {
     hub.restart()?;
     roll_back(&hub, &format!("rollback web --to {second}"), &second, "2.0/b")?;
     expect(&hub, &format!("rollback web --to {undone}"), 1, "so no cluster returns to it")?;
-expect(&hub, "rollback web --to=", 2, "a value is required")?;
+    expect(&hub, "rollback web --to=", 2, "a value is required")?;
     expect(&hub, "rollback web --to 0000000", 1, "no rollout, commit or release").map(drop)
 }
 

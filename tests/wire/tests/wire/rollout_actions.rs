@@ -110,7 +110,7 @@ fn rollout_watch_exit_code_reflects_the_outcome() -> Result<()> {
     ensure!(third.exit_code()? == Some(1));
     refuses_approval(&hub, &[], "has failed")?;
     refuses_approval(&hub, &["--wave", "rest"], "has failed")?;
-third.wait_for_output("the failed cluster", |item| {
+    third.wait_for_output("the failed cluster", |item| {
         item["state"] == "failed" && item["waves"][0]["issues"][0]["cluster"] == "a"
     })
 }

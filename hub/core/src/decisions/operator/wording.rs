@@ -62,7 +62,8 @@ impl Stage<'_> {
             self.check_proven(release)?;
             if !release.has_arrived(self.home.stage) {
                 let upstream = release.declaration.upstream.get(&self.home.stage);
-                let before = upstream.and_then(|stage| self.delivery.notes(self.app.id, release.version())?.of_stage(*stage));
+                let before =
+                    upstream.and_then(|stage| self.delivery.notes(self.app.id, release.version())?.of_stage(*stage));
                 let before = before.map_or("the stage before", |spec| spec.name.as_str());
                 return Ok(Refused::Invalid(format!(
                     "commit {} is not eligible for {name}: {before} has not passed it; name an eligible commit, or \

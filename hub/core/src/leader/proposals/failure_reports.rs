@@ -55,12 +55,15 @@ impl FailureReports {
             .clone()
             .find(|report| !changes_fleet(fleet, name, known.session_id(), report))
             .or(current.next_back());
-        Some(match report {
-            Some(report) => {
-                let problem = report.problems.first().map(|first| Box::new(first.into()));
-                Failure::Reported { sync: report.sync, health: report.health, problem }
+        let (mut sync, mut health) = (Sync::Pending, Health::Unknown);
+        for (status, _) in entries.status.iter().filter(|(_, all)| all.contains(cluster)) {
+            match status {
+                Status::Sync(own) => sync = *own,
+                Status::Health(own) => health = *own,
+                _ => {}
             }
-            None => Failure::Reported { sync: Sync::Applying, health: Health::Unknown, problem: None },
-        })
+        }
+        let problem = report.and_then(|report| report.problems.first()).map(|first| Box::new(first.into()));
+        Some(Failure::Reported { sync, health, problem })
     }
 }

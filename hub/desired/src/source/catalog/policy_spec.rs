@@ -104,7 +104,9 @@ impl RolloutPolicySpec {
     #[must_use]
     pub fn is_all_at_once(&self) -> bool {
         // A revert needs a rollout, which fails and can be retried.
-        self.waves.iter().map(Wave::with_explicit_soak).eq([Wave::unsoaked()]) && self.revert_if_cut_off.is_none() && self.watch != Some(Watch::All)
+        self.waves.iter().map(Wave::with_explicit_soak).eq([Wave::unsoaked()])
+            && self.revert_if_cut_off.is_none()
+            && self.watch != Some(Watch::All)
     }
 
     /// Whether both policies put the same clusters behind the same approvals.

@@ -30,7 +30,8 @@ fn freeze(fields: &str, last: Option<&Parsed>) -> Parsed {
 }
 
 fn application_findings(specs: &[(&str, &str)]) -> Vec<String> {
-    let specs = Vec::from_iter(specs.iter().map(|(name, spec)| (*name, format!("targets: [{{selector: {{}}}}], {spec}"))));
+    let specs =
+        Vec::from_iter(specs.iter().map(|(name, spec)| (*name, format!("targets: [{{selector: {{}}}}], {spec}"))));
     let bundles = specs.iter().map(|(name, spec)| ("Bundle", *name, spec.as_str()));
     let policies = ["default", "fast"].map(|name| ("RolloutPolicy", name, "waves: [{}]"));
     let parsed = read(&Vec::from_iter(bundles.chain(policies)), None);

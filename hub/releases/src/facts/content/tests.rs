@@ -124,5 +124,12 @@ fn fields_that_a_rendering_leaves_out_stay() {
     let all: Clusters = (0..CLUSTERS).collect();
     let mut cells = cells(table, &all);
     cells.retain(|(field, _), _| *field != 2);
-    assert_eq!(contents.rewrite(*id, &all, &Rendering { cells, unchanged: vec![2..=2], ..Rendering::default() }), []);
+    assert_eq!(
+        contents.rewrite(
+            *id,
+            &all,
+            &Rendering { cells, unchanged: Vec::from_iter(Some(2..=2)), ..Rendering::default() }
+        ),
+        []
+    );
 }

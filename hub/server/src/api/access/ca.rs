@@ -92,6 +92,7 @@ impl CaRotations {
         let action = OperatorAction::Ca(action);
         let done = self.leader.operate(OperatorRequest {
             groups: Vec::new(),
+            answer: None,
             request: request_id,
             actor: caller.actor(),
             reason,
@@ -214,6 +215,7 @@ impl CaRotations {
         let action = OperatorAction::Ca(CaAction::MoveOperator(moved));
         let done = self.leader.operate(OperatorRequest {
             groups: Vec::new(),
+            answer: None,
             request,
             actor: caller.actor(),
             reason: String::new(),

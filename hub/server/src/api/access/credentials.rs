@@ -122,6 +122,7 @@ impl Credentials {
         validate(&request, &reason)?;
         let request = OperatorRequest {
             groups: Vec::new(),
+            answer: None,
             request,
             actor: caller.actor(),
             reason,

@@ -48,7 +48,11 @@ impl Authenticator {
         self.session(claims(principal.clone(), secs)).or_else(|_| {
             let state = self.replicas.log().state();
             let bound = || state.fleet().access().bindings.values().flat_map(|binding| &binding.subjects);
-            let approving = || state.fleet().bundles().values().flat_map(|bundle| bundle.approver_groups());
+            let approving = || {
+                state.fleet().bundles().flat_map(|(name, _)| {
+                    hub_core::decisions::operator::approver_groups(state.fleet().delivery(), name)
+                })
+            };
             principal.groups.retain(|name| {
                 bound().any(|one| one.kind == BindingSubjectKind::Group && one.name == *name)
                     || approving().any(|group| group == name)

@@ -79,6 +79,7 @@ fn audit(actor: String, request: &StreamLogsRequest, source: &LogSource) -> Oper
     };
     OperatorRequest {
         groups: Vec::new(),
+        answer: None,
         request: format!("log-{:016x}", random_below(u64::MAX)),
         actor,
         reason: String::new(),

@@ -45,7 +45,7 @@ fn approval_survives_relabelling_the_only_canary() -> Result<()> {
     approval_survives(|shop| {
         shop.edit(CLUSTERS, "labels: {name: s1, ", "labels: {")?;
         shop.push()
-})
+    })
 }
 
 /// Restores a backup from before version 2, which soaks in dev.
@@ -64,7 +64,7 @@ fn restore_during_a_soak(is_aborted: bool) -> Result<()> {
     shop.run("rollout resume web-prod")?;
     shop.keeps(&STORES, "1")?;
     // The head is a new release, and what dev has run so far proves nothing.
-shop.run("rollout expedite web-dev --reason tested")?;
+    shop.run("rollout expedite web-dev --reason tested")?;
     shop.reaches(&STORES, "2")
 }
 

@@ -111,7 +111,7 @@ fn rollback_takes_objects_back_across_a_merge_within_an_application() -> Result<
     assert_eq!(shop.object("s1", "ConfigMap", "worker")?["metadata"]["uid"], before["metadata"]["uid"]);
     shop.open_store("s3")?;
     shop.installs("s3", "1")?;
-shop.until("the worker in the new store", || shop.value("s3", "worker"), |value| value == "1").map(drop)
+    shop.until("the worker in the new store", || shop.value("s3", "worker"), |value| value == "1").map(drop)
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn unpin_deploys_the_newest_commit_or_none() -> Result<()> {
     ensure!(shop.run("rollback web --unpin")?.contains("follows Git again"));
     shop.reaches(&STORES, "fixed")?;
     ensure!(shop.run("history web")?.contains(&fix[..8]));
-let journal = std::fs::read(shop.fleet.spoke_dir("s1").join("cluster/cluster.journal"))?;
+    let journal = std::fs::read(shop.fleet.spoke_dir("s1").join("cluster/cluster.journal"))?;
     ensure!(!String::from_utf8_lossy(&journal).contains("still-bad"), "s1 has run the commit in between");
     Ok(())
 }
