@@ -60,7 +60,7 @@ fn a_pin_names_the_commit_of_a_cluster_that_stays_behind_it() {
     let views = events.iter().rev().find_map(|event| if let Event::Viewed(views) = event { Some(views) } else { None });
     let message = |cluster| &views.unwrap().deployments.iter().find(|row| row.cluster == cluster).unwrap().message;
     assert!(message("store2").contains("this cluster has its content of commit c000"), "{}", message("store2"));
-    assert!(message("dev").contains("of commit c001") && !message("dev").contains("its content"), "{}", message("dev"));
+    assert!(message("dev").contains("to commit c001") && !message("dev").contains("its content"), "{}", message("dev"));
 }
 
 #[test]

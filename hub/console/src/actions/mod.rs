@@ -229,9 +229,9 @@ mod tests {
 
     #[test]
     fn failed_rollout_without_an_earlier_release_offers_abort_first() {
-        use Action::{Abort, Expedite, Resume, Retry, Skip};
+        use Action::{Abort, Resume, Retry, Skip};
         let failed = RolloutDetails { goal: vec![1].into(), phase: RolloutPhase::Failed.into(), ..<_>::default() };
-        assert_eq!(Action::offered(&failed), [Abort, Retry, Skip, Resume, Expedite]);
+        assert_eq!(Action::offered(&failed), [Abort, Retry, Skip, Resume]);
         let rollback = RolloutDetails { is_rollback: true, history: vec![<_>::default()], ..failed };
         assert_eq!(Action::offered(&rollback).first(), Some(&Retry));
     }
