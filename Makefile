@@ -158,7 +158,7 @@ SWEEP_TESTS = binary(=sim) and test(/many_seeds|seeds_with_freezes|generated_mon
   or binary(=sim) and test(/no_store_starves|an_aborted_release_stays_out/) \
   or binary(=renderers) and test(/^(comparison|plan)::/) or binary(=round_trip) \
   or binary(=fixtures) and test(/logs_replay|a_stopped_fleet/) \
-  or binary(=migration) and test(/^released::/) \
+  $(if $(DROVER_TEST_FULL),or binary(=migration) and test(/^released::/)) \
   or package(spoke-core) and test(/random_faults|tests::corruption::/) \
   or package(hub-views) and test(/equal_a_full_recount|fault_of_a_covered_kind/) \
   or package(tests-model) and test(/keep_the_guarantees/) \

@@ -10,7 +10,9 @@ use tests_migration::conversion::convert_and_check;
 use crate::replay::Log;
 
 /// A log is converted at its end, and at every such number of entries before that.
-const CONVERSION_ENTRIES: usize = 5;
+fn conversion_entries() -> usize {
+    tests_sweep::quick_or_full(25, 5)
+}
 /// The parts of the old state that have become the facts of `hub-delivery`, or that nothing needs any more.
 const CONVERTED_PARTS: [&str; 5] = ["level", "bundles", "pairs", "staged", "lost"];
 
@@ -23,7 +25,7 @@ pub(crate) fn check(log: &Log) -> Result<()> {
         ensure!(Digest::of(&state).short() == *digest, "entry {index} gives a different state now");
         // The digest matches, so these are the released bytes. A replica that starts from them must agree.
         let replayed = std::mem::replace(&mut old, OldFleet::read(&mut state.as_slice())?);
-        if (log.entries.len() - 1 - index).is_multiple_of(CONVERSION_ENTRIES) {
+        if (log.entries.len() - 1 - index).is_multiple_of(conversion_entries()) {
             let converted = replayed.convert()?;
             ensure!(old.convert()? == converted, "after entry {index}, the snapshot converts differently from the log");
             check_conversion(&old, &state, &converted)
