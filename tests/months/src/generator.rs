@@ -76,7 +76,8 @@ impl Month {
             generator.late_failure();
         }
         // Drawn last, so that it does not affect the rest of a seed's month.
-        setup.is_one_application = setup.db == Some(setup.web) && generator.rng.chance(400);
+        let can_share = setup.db == Some(setup.web) && setup.dependency != Some(Dependency::SameSite);
+        setup.is_one_application = can_share && generator.rng.chance(400);
         Self { setup, actions: generator.actions }
     }
 }

@@ -79,7 +79,7 @@ pub(super) fn dependency(past: &Past, delivery: &Delivery) -> Verdict {
     past.for_some_commit(delivery, |push| {
         let is_needed = |other: &Cluster| {
             let is_at_site = past.labels(other).env == own.env && past.labels(other).region == own.region;
-            *other == delivery.cluster || kind == Dependency::SameSite && is_at_site && !past.setup.is_one_application
+            *other == delivery.cluster || kind == Dependency::SameSite && is_at_site
         };
         let is_changed = push.tree.content(App::Db).manifest.commit == push.number;
         let has_change = |run: &Run| {

@@ -1,7 +1,7 @@
 //! Detects cycles in `dependsOn`. Runs in linear time, because a repository may have thousands of bundles and
 //! dependencies.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::spec::BundleSpec;
 use super::{Declared, full_name};
@@ -12,9 +12,28 @@ const OWN_CYCLE_MAX: usize = 50;
 /// The maximum number of bundles that a message names.
 const NAMED_MAX: usize = 12;
 
+type Bundles = BTreeMap<String, Declared<BundleSpec>>;
+
 /// Maps each bundle that is part of a dependency cycle to a description of such a cycle.
-pub(super) fn find_cycles(bundles: &BTreeMap<String, Declared<BundleSpec>>) -> BTreeMap<String, String> {
-    let graph = Graph::of(bundles);
+pub(super) fn find_cycles(bundles: &Bundles) -> BTreeMap<String, String> {
+    let nodes = BTreeMap::from_iter(bundles.keys().map(|name| (name.as_str(), name.as_str())));
+    describe_cycles(&Graph::of(bundles, &nodes))
+}
+
+/// Like [`find_cycles`], but for cycles between applications. Each moves as a whole in a cluster, so those would wait
+/// for each other too.
+pub(super) fn find_application_cycles(bundles: &Bundles) -> BTreeMap<String, String> {
+    let title = |application: &String| format!("application {application}");
+    let titles = bundles.iter().map(|(name, item)| item.spec.application.as_ref().map_or_else(|| name.clone(), title));
+    let titles = Vec::from_iter(titles);
+    let nodes = BTreeMap::from_iter(bundles.keys().map(String::as_str).zip(titles.iter().map(String::as_str)));
+    let mut graph = Graph::of(bundles, &nodes);
+    graph.edges.iter_mut().enumerate().for_each(|(node, on)| on.retain(|other| *other != node));
+    let cycles = describe_cycles(&graph);
+    nodes.into_iter().filter_map(|(name, node)| Some((name.to_owned(), cycles.get(node)?.clone()))).collect()
+}
+
+fn describe_cycles(graph: &Graph<'_>) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for component in graph.cyclic_components() {
         let shared = (component.len() > OWN_CYCLE_MAX)
@@ -28,20 +47,24 @@ pub(super) fn find_cycles(bundles: &BTreeMap<String, Declared<BundleSpec>>) -> B
     found
 }
 
-/// The dependency graph, with bundles identified by index.
+/// The dependency graph, with nodes identified by index.
 struct Graph<'a> {
     names: Vec<&'a str>,
     edges: Vec<Vec<usize>>,
 }
 
 impl<'a> Graph<'a> {
-    fn of(bundles: &'a BTreeMap<String, Declared<BundleSpec>>) -> Self {
-        let numbers: BTreeMap<&str, usize> = bundles.keys().map(String::as_str).zip(0..).collect();
-        let edges = bundles.values().map(|item| {
-            let on = item.spec.depends_on.iter().map(|on| full_name(&item.source, &on.bundle));
-            on.filter_map(|on| numbers.get(&*on).copied()).collect()
-        });
-        Self { names: bundles.keys().map(String::as_str).collect(), edges: edges.collect() }
+    /// `nodes` has the name of each bundle's node.
+    fn of(bundles: &Bundles, nodes: &BTreeMap<&str, &'a str>) -> Self {
+        let names = Vec::from_iter(BTreeSet::from_iter(nodes.values().copied()));
+        let number = |bundle: &str| names.binary_search(nodes.get(bundle)?).ok();
+        let mut edges = vec![Vec::new(); names.len()];
+        for (name, item) in bundles {
+            if let Some(edges) = number(name).and_then(|node| edges.get_mut(node)) {
+                edges.extend(item.spec.depends_on.iter().filter_map(|on| number(&full_name(&item.source, &on.bundle))));
+            }
+        }
+        Self { names, edges }
     }
 
     fn name(&self, node: usize) -> &'a str {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cycles::find_cycles;
+use super::cycles::{find_application_cycles, find_cycles};
 use super::document::Kind;
 use super::parse::directory;
 use super::{Catalog, DEFAULT_POLICY, Declared, Defect, full_name};
@@ -24,6 +24,7 @@ pub(super) fn check(
 ) {
     let known: BTreeSet<&String> = catalog.bundles.keys().chain(catalog.held.keys()).collect();
     let cyclic = find_cycles(&catalog.bundles);
+    let cyclic_applications = find_application_cycles(&catalog.bundles);
     let successors = successors(catalog, last);
     let mut held = Vec::new();
     for (qualified_name, item) in &catalog.bundles {
@@ -42,6 +43,12 @@ pub(super) fn check(
         check_replaces(item, &known, &successors, &mut found);
         if let Some(cycle) = cyclic.get(qualified_name) {
             found.push(item.defect("spec.dependsOn", format!("dependency cycle: {cycle}")));
+        } else if let Some(cycle) = cyclic_applications.get(qualified_name) {
+            let message = format!(
+                "dependency cycle: {cycle}; an application moves as a whole, so give all these bundles the same \
+                 `application`, or split one"
+            );
+            found.push(item.defect("spec.dependsOn", message));
         }
         if let Some(first) = found.iter().find(|defect| !defect.note) {
             held.push((qualified_name.clone(), format!("{}:{}: {}", first.file, first.line, first.message)));
@@ -159,12 +166,18 @@ fn check_replaces(
 fn check_dependency_spokes(catalog: &Catalog, item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
     for (index, dependency) in item.spec.depends_on.iter().enumerate() {
         let name = full_name(&item.source, &dependency.bundle);
-        let other = catalog.bundles.get(&name).map(|other| other.spec.backend());
-        let message = match (&dependency.same_label, other) {
+        let other = catalog.bundles.get(&name).map(|other| &other.spec);
+        let is_sibling =
+            other.is_some_and(|other| other.application.is_some() && other.application == item.spec.application);
+        let message = match (&dependency.same_label, other.map(BundleSpec::backend)) {
             // Only bundles of one commit are published together, so only they can be ordered.
             (Some(_), _) if !name.starts_with(&format!("{}/", item.source)) => {
                 format!("a dependency with sameLabel must be in the same source, but {name} is not")
             }
+            (Some(_), _) if is_sibling => format!(
+                "a dependency with sameLabel must be in another application, because the clusters of one move by its \
+                 waves alone; give {name} another `application`"
+            ),
             (None, Some(other)) if other != item.spec.backend() => format!(
                 "{name} runs on {other} spokes, and this bundle does not; add `sameLabel: KEY` with the label that \
                  the spokes of a site share"

@@ -231,3 +231,25 @@ fn promotion_needs_a_known_upstream_and_no_cycle() {
         assert!(held["main/j"].contains(message), "{held:?}");
     }
 }
+
+#[test]
+fn applications_must_not_wait_for_each_other() {
+    let held = |specs: [&str; 3]| {
+        let header = "---\napiVersion: drover.dev/v1alpha1\nkind: Bundle\n";
+        let bundles = ["a", "b", "c"].into_iter().zip(specs);
+        let text = String::from_iter(
+            bundles.map(|(name, spec)| format!("{header}metadata: {{name: {name}}}\nspec: {{{spec}}}\n")),
+        );
+        parse(&snapshot(&[("drover.yaml", "1", Some(&text))]), "main", None, &mut Cache::default()).catalog.held
+    };
+    let (a, c) = ("application: base", "application: base, dependsOn: [{bundle: b}]");
+    assert!(held([a, "application: base, dependsOn: [{bundle: a}]", c]).is_empty());
+    assert!(held(["", "dependsOn: [{bundle: a}]", c]).is_empty());
+
+    let cyclic = held([a, "dependsOn: [{bundle: a}]", c]);
+    assert!(cyclic["main/a"].contains("cycle: application base → main/b → application base;"), "{cyclic:?}");
+    assert_eq!(cyclic.len(), 3);
+
+    let at_site = held([a, "application: base, dependsOn: [{bundle: a, sameLabel: site}]", ""]);
+    assert!(at_site["main/b"].contains("give main/a another `application`"), "{at_site:?}");
+}
