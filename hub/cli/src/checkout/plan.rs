@@ -92,6 +92,7 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
     }
     let mut plan = plan::plan(&before, &after);
     plan.defects.extend(super::renames::defects(&before, &after));
+    plan.notes.extend(super::promotions::regroupings(&before, &after));
     let live = match checker {
         Some(checker) => Some(Box::pin(checker.run(&before, &after, &plan)).await?),
         None => None,

@@ -1,7 +1,8 @@
-//! Finds the changes of a plan that wait for promotion.
+//! Finds the changes of a plan that wait for promotion, and the changes of the stages themselves.
 
 use hub_core::limits;
 use hub_desired::goal::StageRole;
+use hub_desired::source::catalog::Defect;
 use hub_render::worktree::Worktree;
 
 use crate::output::plan::{Plan, Promotion};
@@ -34,4 +35,26 @@ pub(super) fn describe(Promotion { bundle, promoted_from, changes_earlier_stage 
              commits before it"
         ),
     }
+}
+
+/// Notes on the bundles that get another stage before them, or another application. That changes no object.
+pub(super) fn regroupings(before: &Worktree, after: &Worktree) -> Vec<Defect> {
+    let mut notes = Vec::new();
+    for (name, item) in &after.catalog().bundles {
+        let Some(old) = before.catalog().bundles.get(name).map(|old| &old.spec) else { continue };
+        if let Some(former) = &old.promoted_from
+            && old.promoted_from != item.spec.promoted_from
+        {
+            let message = format!("{name} is no longer promoted from {former}, so releases do not wait for that stage");
+            notes.push(item.defect("spec", message).as_note());
+        }
+        if old.application != item.spec.application {
+            let message = format!(
+                "{name} gets another `application`, so it starts afresh from what the clusters run; a rollout that is \
+                 under way then waits for `drover rollout resume`"
+            );
+            notes.push(item.defect("spec", message).as_note());
+        }
+    }
+    notes
 }

@@ -189,7 +189,7 @@ mod tests {
     }
 
     fn listed(notes: &[CommitNote], bundle: &str, base: &str, target: &str) -> String {
-        let found = range::between(notes, bundle, &[base], target);
+        let found = range::between(notes, &[bundle], &[base], target);
         let words = found.commits.iter().map(|note| note.id.as_str());
         let words = words.chain(found.is_undone.then_some("undone")).chain(found.is_incomplete.then_some("incomplete"));
         words.collect::<Vec<_>>().join(" ")

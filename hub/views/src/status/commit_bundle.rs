@@ -258,8 +258,14 @@ impl<'c, 'a> Scope<'c, 'a> {
         let awaited = carrier(*stage, release);
         if let Some(index) = front(awaited, *stage).filter(|_| !outcome.has_arrived()) {
             let hold = hub_releases::clearance(&stage.delivery.rules, stage.app, awaited.number, index);
-            return hold_words::describe(self.context, *stage, awaited.number, index, hold.unwrap_or(Hold::Wave(None)))
-                .message;
+            let hold =
+                hold_words::describe(self.context, *stage, awaited.number, index, hold.unwrap_or(Hold::Wave(None)));
+            return match stage.in_stage(awaited.declaration.waves[index].stage) {
+                Some(front) if hold.bundle.as_deref() != Some(front.name) => {
+                    hold.message.detail(&format!("it is waiting for {}", front.name))
+                }
+                _ => hold.message,
+            };
         }
         let earliest = || stage.waves_of(awaited.number, own.clone()).into_iter().next().map(|(_, places)| places);
         let candidates = if updating.is_empty() { earliest().unwrap_or_else(|| own.clone()) } else { updating };

@@ -23,6 +23,8 @@ use super::replica::{ConnectionState, Defect, Nack};
 use super::target::ClusterBundle;
 use super::{application, freeze, guard_hold, hold_content, hold_words, prepull, suspension, verdicts};
 
+pub(super) const UNANNOUNCED_RENAME: &str = "a bundle of the application seems to have been renamed without `replaces`";
+
 /// One bundle in one cluster, with its hold. `None` if the bundle neither targets the cluster nor has an entry there.
 #[must_use]
 pub fn view(context: &Context<'_>, name: &str, number: u32) -> Option<BundleView> {
@@ -149,7 +151,7 @@ impl Case<'_> {
     /// The error of a rename without `replaces` is filed under the new name, which has no deployments.
     fn of_rename(&self) -> Option<Hold> {
         self.stage.filter(|stage| stage.app.has_defect())?;
-        let message = Message::new("a bundle of the application seems to have been renamed without `replaces`");
+        let message = Message::new(UNANNOUNCED_RENAME);
         Some(hold(HoldKind::Defect, None, message.advise(advice("", "drover status", " shows the error"))))
     }
 

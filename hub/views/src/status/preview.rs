@@ -265,15 +265,25 @@ impl Scope<'_> {
 
 /// The position of the wave with this name, in the policy of the commit's release or else in the newest that has one.
 pub fn wave_named(fleet: &Fleet, name: &str, commit: Option<&str>, wave: &str) -> Result<u32, String> {
-    let found = BundleStage::of(fleet.delivery(), name).and_then(|stage| {
+    let mut known = Vec::new();
+    if let Some(stage) = BundleStage::of(fleet.delivery(), name) {
         let only = commit.and_then(|commit| stage.delivery.release_at(name, commit).ok());
         let releases =
             stage.record.releases.iter().rev().filter(|(number, _)| only.is_none_or(|only| only == **number));
-        let mut policies = releases.filter_map(|(_, notes)| notes.of_stage(stage.stage)).map(|spec| &spec.policy);
-        policies.find_map(|policy| (0..).zip(&policy.waves).find(|(_, own)| own.name.as_deref() == Some(wave)))
-    });
-    let unknown = || format!("{name} has no wave \"{wave:.64}\"; `drover rollout describe {name}` lists its waves");
-    found.map(|(index, _)| index).ok_or_else(unknown)
+        let specs = releases.filter_map(|(_, notes)| notes.of_stage(stage.stage));
+        for (index, own) in specs.flat_map(|spec| (0..).zip(&spec.policy.waves)) {
+            match own.name.as_deref() {
+                Some(own) if own == wave => return Ok(index),
+                Some(own) if !known.contains(&own) => known.push(own),
+                _ => {}
+            }
+        }
+    }
+    let advice = match known.is_empty() {
+        true => "its waves have no names, so leave out --wave".to_owned(),
+        false => format!("its waves are {}", Vec::from_iter(known.iter().map(|own| format!("{own:?}"))).join(", ")),
+    };
+    Err(format!("{name} has no wave \"{wave:.64}\"; {advice}"))
 }
 
 /// Each has places.

@@ -387,6 +387,9 @@ impl<'c, 'a> Summarizer<'c, 'a> {
                 _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message).into()),
             });
         }
+        if self.cx.stage(self.name).is_some_and(|stage| stage.app.has_defect()) {
+            return Some((RolloutState::Blocked, format!("error in Git: {}", super::hold::UNANNOUNCED_RENAME).into()));
+        }
         self.operator_wait()
     }
 

@@ -223,7 +223,7 @@ fn describe_leftover(object: &ObjectState) -> Option<String> {
             let running = object.workload().filter(|workload| workload.pods.desired > 0);
             let images = running.map(|workload| Vec::from_iter(workload.template.images.clone()).join(", "));
             let pods = images.map(|images| format!("; its Pods still have {images}")).unwrap_or_default();
-            Some(format!("is no longer declared, and stays because deleting it needs an approval{pods}"))
+            Some(format!("is no longer declared, and stays until another bundle adopts it or its deletion is approved{pods}"))
         }
         Some(Leftover::InUse(user)) => Some(format!("is no longer declared, and stays until {user} stops using it")),
         None => object.baseline.is_unreverted.then(|| {

@@ -87,11 +87,7 @@ fn check_misplaced_names(command: &dyn Fn(&str) -> Result<Command>) -> Result<()
         ("status -l regoin=eu --unhealthy", 0, "no cluster has the label \"regoin\"; did you mean \"region\"?"),
         ("rollout list -l regoin!=eu", 0, "no cluster has the label \"regoin\""),
         ("get bundles -l region=ue", 0, "no cluster has the label region=ue"),
-        (
-            "rollout approve web --wave nightly",
-            1,
-            "has no wave \"nightly\"; the waves with clusters are \"canary\", \"rest\"",
-        ),
+        ("rollout approve web --wave nightly", 1, "has no wave \"nightly\"; its waves are \"canary\", \"rest\""),
     ] {
         let output = command(line)?.output()?;
         let error = String::from_utf8(output.stderr)?;

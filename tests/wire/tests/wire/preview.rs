@@ -95,6 +95,30 @@ fn release_and_push(fleet: &mut Fleet) -> Result<(String, String)> {
     Ok((first, second))
 }
 
+#[test]
+#[ignore = "slow end-to-end test"]
+fn each_bundle_of_an_application_shows_the_whole_release() -> Result<()> {
+    let (mut fleet, till) = (Fleet::new()?, DECLARATIONS.split("---").nth(1).unwrap_or_default());
+    let declarations =
+        format!("{DECLARATIONS}---{}", till.replace("pos", "data")).replace("{path:", "{application: shop, path:");
+    fleet.repo.write("pos/till.yaml", DEPLOYMENT)?;
+    fleet.repo.write("data/rows.yaml", &config_map("rows", "one"))?;
+    fleet.repo.write("drover.yaml", &declarations)?;
+    let first = fleet.repo.commit("Add the shop")?;
+    fleet.start_hub()?;
+    fleet.wait("the clusters are declared", |status| status["sources"][0]["commit"] == *first)?;
+    fleet.join_all(&["a"])?;
+    approve(&fleet, &first)?;
+    let second = push(&fleet, &[("data/rows.yaml", &config_map("rows", "two"), "Add a row")])?;
+    wait_for_rollout(&fleet, &second, "status", "awaiting_approval")?;
+    let text = fleet.drover(&["rollout", "diff", "pos"])?;
+    ensure!(text.contains("! ConfigMap shop/rows") && text.contains("  Add a row  ("), "{text}");
+
+    fleet.repo.git(&["mv", "data", "store"])?;
+    push(&fleet, &[("drover.yaml", &declarations.replace(": data", ": store"), "Rename without replaces")])?;
+    wait_for("the defect", || Ok(json(&fleet, &["rollout", "describe", "data"])?["status"] == "blocked"))
+}
+
 const TOUCHING: [&str; 2] = ["Shorten <b>receipts", "Announce the sale"];
 
 #[test]

@@ -277,6 +277,9 @@ fn plan_and_simulate_follow_the_stages() -> Result<()> {
     assert_eq!(order, ["main/web-dev", "main/web-staging", "main/web-prod"]);
     expect(&fleet, &format!("simulate {source} --fail staging"), 1, "1 of 4 clusters updated")?;
     expect(&fleet, &format!("simulate {source} --bundle web-prod"), 0, "2 of 2 clusters updated")?;
+    edit(&fleet, "web/drover.yaml", "promotedFrom: web-staging", "promotedFrom:  web-dev")?;
+    expect(&fleet, &plan, 0, "main/web-prod is no longer promoted from web-staging")?;
+    edit(&fleet, "web/drover.yaml", "promotedFrom:  web-dev", "promotedFrom: web-staging")?;
     edit(&fleet, "web/drover.yaml", "promotedFrom: web-dev", "promotedFrom: web-prod")?;
     expect(&fleet, &plan, 1, "cycle").map(drop)
 }

@@ -107,9 +107,10 @@ impl<'a> CommitLog<'a> {
         }
     }
 
-    fn range(&self, bundle: &str, preview: &Preview) -> wire::CommitRange {
+    /// `bundles` are the current and former names of a stage's bundles.
+    fn range(&self, bundles: &[&str], preview: &Preview) -> wire::CommitRange {
         let bases = Vec::from_iter(preview.bases.iter().map(String::as_str));
-        let found = range::between(&self.notes, bundle, &bases, &preview.oldest_commit);
+        let found = range::between(&self.notes, bundles, &bases, &preview.oldest_commit);
         // Only a rollback goes backwards. For a rollout, it means that its own commit has no note.
         let is_unknown = found.is_undone && !preview.is_rollback;
         wire::CommitRange {
@@ -142,11 +143,13 @@ fn rollout_changes(
     let preview = preview(&Context::new(fleet, status), &name, subject, covered.as_ref());
     let preview = preview.map_err(|refusal| Status::failed_precondition(mask(refusal)))?;
     let log = CommitLog::of(fleet, bodies, source_of(&name));
-    let commit_range = Some(log.range(&name, &preview));
+    let names =
+        fleet.delivery().names.iter().filter(|(_, id)| fleet.delivery().bundles[*id].spec.home == bundle.spec.home);
+    let commit_range = Some(log.range(&Vec::from_iter(names.map(|(name, _)| name.as_str())), &preview));
     let Preview { goal, commit, is_rollback, mut transitions, unreached, mut notes, .. } = preview;
 
-    // A rollback of an application can move objects between its bundles.
-    for (other, more) in preview.fellows.into_iter().filter(|_| is_rollback) {
+    // An application is approved and rolled back as a whole, and objects can move between its bundles.
+    for (other, more) in preview.fellows {
         if visible.as_ref().is_none_or(|visible| visible.coverage(fleet, &other) == Coverage::Full) {
             transitions.extend(more);
         }

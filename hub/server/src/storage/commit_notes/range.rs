@@ -1,8 +1,10 @@
 //! Reads one bundle's commits from the notes of its source.
 
+use std::collections::BTreeSet;
+
 use super::CommitNote;
 
-/// The commits that touch a bundle between two of its releases.
+/// The commits that touch some bundles between two of their releases.
 #[derive(Debug, Default)]
 pub(crate) struct CommitRange<'a> {
     /// Newest first.
@@ -14,7 +16,13 @@ pub(crate) struct CommitRange<'a> {
 }
 
 /// The commits from the newest of `bases` to `target`. A commit without a note counts as older than all others.
-pub(crate) fn between<'a>(notes: &'a [CommitNote], bundle: &str, bases: &[&'a str], target: &str) -> CommitRange<'a> {
+pub(crate) fn between<'a>(
+    notes: &'a [CommitNote],
+    bundles: &[&str],
+    bases: &[&'a str],
+    target: &str,
+) -> CommitRange<'a> {
+    let has_any = |names: &BTreeSet<String>| bundles.iter().any(|bundle| names.contains(*bundle));
     let position = |id: &str| notes.iter().position(|note| note.id == id).unwrap_or(notes.len());
     let base = bases.iter().copied().min_by_key(|id| position(id));
     if base == Some(target) || target.is_empty() || base == Some("") {
@@ -26,12 +34,12 @@ pub(crate) fn between<'a>(notes: &'a [CommitNote], bundle: &str, bases: &[&'a st
     // Notes beyond a gap can belong to history that was rewritten.
     let gap = span.iter().position(|note| !note.is_contiguous);
     let known = span.iter().take(gap.map_or(span.len(), |gap| gap + 1));
-    let commits: Vec<&CommitNote> = known.filter(|note| note.bundles.contains(bundle)).collect();
-    let is_cut = notes.iter().take(older).any(|note| note.cut_bundles.contains(bundle));
+    let commits: Vec<&CommitNote> = known.filter(|note| has_any(&note.bundles)).collect();
+    let is_cut = notes.iter().take(older).any(|note| has_any(&note.cut_bundles));
     // A first release has no history to miss, once the commit that adds the bundle is known.
     let has_gap = if base.is_some() { gap.is_some() || older == notes.len() } else { commits.is_empty() };
     // The commits before a rename have the bundle under its former name.
-    let first = notes.iter().rposition(|note| note.bundles.contains(bundle) || note.cut_bundles.contains(bundle));
+    let first = notes.iter().rposition(|note| has_any(&note.bundles) || has_any(&note.cut_bundles));
     let has_former_name = base.is_some()
         && first.is_some_and(|first| first + 1 < older)
         && notes.get(older).is_some_and(|note| !note.bundles.is_empty());

@@ -29,7 +29,7 @@ fn roll_back_a_new_claim() -> (Shop, Permit) {
     let data = shop.world.find("data");
     let keeping = Permit { protected: [data.kind.clone()].into(), keep: [data].into(), ..permit(2) };
     shop.assign(&[deployment("web", 1)], keeping.clone(), ROLLBACK).pods("web", &[ready()]).after(5);
-    shop.is(Passing, "needs an approval").restart().after(5).is(Passing, "needs an approval");
+    shop.is(Passing, "its deletion is approved").restart().after(5).is(Passing, "its deletion is approved");
     assert!(shop.has("data") && !shop.has("extra"));
     (shop, keeping)
 }
@@ -59,7 +59,7 @@ fn rollback_is_unfinished_while_a_kept_workload_gets_traffic() {
     shop.release(&[deployment("web", 1), service("web"), successor]).pods("next", &[ready()]);
     let keeping = Permit { keep: [shop.world.find("next")].into(), ..permit(0) };
     shop.assign(&earlier, keeping, ROLLBACK).after(10).is(NoEvidence, "Service front still sends requests");
-    shop.pods("next", &[]).after(10).is(Passing, "needs an approval");
+    shop.pods("next", &[]).after(10).is(Passing, "its deletion is approved");
 }
 
 #[test]

@@ -176,7 +176,10 @@ fn rollouts_with_state(
     let has_defect = |bundle: &str| {
         let source = bundle.split('/').next().and_then(|name| caller.state.fleet().sources().get(name));
         let head = source.and_then(|source| source.head.as_ref());
+        let delivery = caller.state.fleet().delivery();
+        let home = delivery.named(bundle).and_then(|own| own.spec.home);
         head.is_some_and(|head| views.status.defects(&head.defects).contains_key(bundle))
+            || home.is_some_and(|home| delivery.rules.applications[home.app].has_defect())
     };
     let mut rollouts = views.rollouts(caller, bundles);
     let now_millis = hub_views::status::fleet_time(caller.state.fleet(), &*views.status);
