@@ -8,7 +8,8 @@ use crate::millis;
 use crate::status::{Commit, Event, EventKind};
 
 /// New columns go at the end.
-pub const HEADER: &str = "id,at,kind,source,bundle,cluster,state,commit,author,subject,url,actor,message,reason\r\n";
+pub const HEADER: &str =
+    "id,at,kind,source,bundle,cluster,state,commit,author,subject,url,actor,message,reason,rollout,type,result\r\n";
 
 /// Characters that start a formula, and their full-width forms.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
@@ -31,7 +32,8 @@ impl EventKind {
 /// One row for each of the event's commits or clusters, and at least one.
 #[must_use]
 pub fn rows(event: &Event) -> String {
-    let Event { id, source, bundle, state, actor, message, reason, .. } = event;
+    let Event { id, source, bundle, state, actor, message, reason, r#type, result, .. } = event;
+    let rollout = if event.rollout == 0 { String::new() } else { event.rollout.to_string() };
     let (at, kind) = (time::rfc3339(millis(event.time)).unwrap_or_default(), event.kind().name().to_owned());
     let own = [Commit { id: event.commit.clone(), ..Commit::default() }];
     let commits = if event.commits.is_empty() { own.as_slice() } else { event.commits.as_slice() };
@@ -40,8 +42,10 @@ pub fn rows(event: &Event) -> String {
     let mut text = String::new();
     for Commit { id: commit, author, subject, url, .. } in commits {
         for cluster in clusters {
-            let cells =
-                [id, &at, &kind, source, bundle, cluster, state, commit, author, subject, url, actor, message, reason];
+            let cells = [
+                id, &at, &kind, source, bundle, cluster, state, commit, author, subject, url, actor, message, reason,
+                &rollout, r#type, result,
+            ];
             text.push_str(&cells.map(|value| cell(value)).join(","));
             text.push_str("\r\n");
         }
@@ -89,7 +93,8 @@ mod tests {
             commit: "c1".into(),
             ..Event::default()
         };
-        let row = |cluster: &str| format!("1-2-c0,1970-01-01T00:00:01.500Z,health,,,{cluster},Degraded,c1,,,,,,\r\n");
+        let row =
+            |cluster: &str| format!("1-2-c0,1970-01-01T00:00:01.500Z,health,,,{cluster},Degraded,c1,,,,,,,,,\r\n");
         assert_eq!(rows(&event), [row("a"), row("b")].concat());
         assert_eq!(row("a").split(',').count(), HEADER.split(',').count());
     }
