@@ -23,17 +23,18 @@ impl Drill {
         Ok(drill)
     }
 
-    fn push(&mut self) -> Result<String> {
+    /// Returns the new value, and its commit.
+    fn push(&mut self) -> Result<(String, String)> {
         self.releases += 1;
         let value = format!("release-{}", self.releases);
         self.hub.fleet.repo.write("web/web.yaml", &config_map("web", &value))?;
-        self.hub.fleet.repo.commit(&value)?;
-        Ok(value)
+        let commit = self.hub.fleet.repo.commit(&value)?;
+        Ok((value, commit))
     }
 
     /// Pushes a release, and waits until the cluster's own store has it.
     pub fn deploy(&mut self) -> Result<()> {
-        let (value, fleet) = (self.push()?, &self.hub.fleet);
+        let ((value, _), fleet) = (self.push()?, &self.hub.fleet);
         let journal = fleet.spoke_dir("a").join("cluster/cluster.journal");
         fleet::wait_for(&value, || {
             Ok(String::from_utf8_lossy(&std::fs::read(&journal).unwrap_or_default()).contains(&value))
@@ -59,7 +60,7 @@ impl Drill {
                 std::fs::remove_dir_all(self.hub.dir(replica))?;
             }
         }
-        self.push()?;
+        let (_, head) = self.push()?;
         let fleet = &mut self.hub.fleet;
         let mut restore = fleet.command("drover");
         restore.current_dir(fleet.dir()).env("DROVER_CONTEXT", fleet.context());
@@ -69,7 +70,9 @@ impl Drill {
         fleet::run(restore)?;
         std::fs::write(fleet.hub_dir().join("port"), port)?;
         fleet.start_hub()?;
-        fleet.wait("the cluster has reported", |status| status["recovery"]["unreported_clusters"] == 0)?;
+        fleet.wait("Git's head and the cluster's report", |status| {
+            status["sources"][0]["commit"] == *head && status["recovery"]["unreported_clusters"] == 0
+        })?;
         fleet.drover(&["hub", "resume"])?;
         fleet.drover(&["rollout", "resume", "web"]).map(drop)
     }

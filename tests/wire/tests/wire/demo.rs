@@ -72,11 +72,13 @@ fn one_kind_of_store_breaks_and_recovers_without_helm() -> Result<()> {
     let runs = |cluster: &str, image: &str| expect_live(&workspace, cluster, "storefront", DEPLOYMENT, image);
     ensure!(up.stderr().contains("is left out. To get it, install Helm"), "{}", up.stderr());
 
-    for version in ["1.27.1", "1.27.2"] {
+    // The second time, the stores that work wait for those that are broken, so there is nothing to compare with.
+    for (version, text) in
+        [("1.27.1", "4 of 4 with hardware=pi fail, 0 of 5 others"), ("1.27.2", "wave \"shops\" failed")]
+    {
         let output = workspace.text(&["demo", "hardware"])?;
-        ensure!(output.contains("4 of 4 with hardware=pi fail, 0 of 5 others"), "{output}");
+        ensure!(output.contains(text), "{output}");
         runs("store-quito", &format!("{BAD_IMAGE}:{version}"))?;
-        // The second time, the stores that work wait for those that are broken.
         runs("store-osaka", "docker.io/nginxinc/nginx-unprivileged:1.27.1")?;
     }
     let output = workspace.text(&["demo", "break"])?;
