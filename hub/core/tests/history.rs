@@ -358,3 +358,23 @@ fn a_large_push_is_cut_to_fit_its_entry() {
     assert!((30..100).contains(&commits.len()) && is_incomplete);
     assert!(!pushed(commits).is_incomplete);
 }
+
+#[test]
+fn a_retry_gives_a_rejected_apply_until_the_deadline() {
+    for recovers in [true, false] {
+        let mut log = Log::deployed(r#"{"waves": [{"take": 1, "soak": "0s"}, {}]}"#);
+        log.publish("c2", "two");
+        log.report("a", REJECTED);
+        assert_eq!(log.results(), "1 succeeded, 2 failed");
+        log.operate(RolloutAction::Retry { cluster: None });
+        log.hub.advance(14);
+        assert!(log.journal(WEB)[1].is_under_way());
+        if recovers {
+            log.report("a", HEALTHY);
+            assert_eq!(log.hub.bundle("web").wanted, log.hub.entries("web").released);
+        } else {
+            log.hub.advance(2);
+            assert!(!log.journal(WEB)[1].is_under_way());
+        }
+    }
+}

@@ -44,15 +44,15 @@ impl Gated {
     /// Lets minutes pass in which every query has this result.
     fn measure(&mut self, minutes: u64, measurement: &Measurement) {
         for _ in 0..minutes {
-            self.check(0, measurement);
+            self.check(measurement);
             self.hub.advance(1);
         }
     }
 
-    /// Runs the checks that are due this long from now.
-    fn check(&mut self, ahead_millis: u64, measurement: &Measurement) {
+    /// Runs the checks that are due.
+    fn check(&mut self, measurement: &Measurement) {
         let hub = &mut self.hub;
-        for check in self.scheduler.due(&hub.fleet, hub.queue.inputs().now_millis + ahead_millis) {
+        for check in self.scheduler.due(&hub.fleet, hub.queue.inputs().now_millis) {
             self.queries.extend(check.gates.iter().map(|(_, gate)| gate.query.clone()));
             let measurements = vec![measurement.clone(); check.gates.len()];
             if let Some(result) = self.scheduler.finish(&hub.fleet, check, &measurements) {
@@ -92,18 +92,29 @@ fn wave_passes_after_a_soak_with_good_measurements() {
     assert_eq!(gated.queries, ["errors{cluster=~'(?:a)', app='main/web', commit='c2'}"; 4]);
     gated.scheduler = GateScheduler::default();
     gated.measure(1, &value(0.0));
+    gated.check(&value(0.0));
     assert_eq!((gated.updated(), gated.reason()), (3, None));
 }
 
 #[test]
-fn last_seconds_of_a_soak_are_measured_whatever_the_interval() {
+fn end_of_a_soak_is_measured_whatever_the_interval() {
+    let mut gated = Gated::new(&policy(QUERY, ""));
+    gated.measure(9, &value(0.0));
+    assert_eq!((gated.updated(), gated.has_failed()), (1, false));
+    gated.check(&value(1.0));
+    assert!(gated.has_failed());
+}
+
+#[test]
+fn slow_answer_to_a_query_from_within_the_soak_does_not_pass_the_wave() {
     let mut gated = Gated::new(&policy(QUERY, ""));
     gated.measure(8, &value(0.0));
-    gated.check(0, &value(0.0));
-    gated.check(MINUTE - 4_000, &value(1.0));
-    assert!(!gated.has_failed());
-    gated.check(MINUTE - 3_000, &value(1.0));
-    assert!(gated.has_failed());
+    let check = gated.scheduler.due(&gated.hub.fleet, gated.hub.queue.inputs().now_millis).remove(0);
+    gated.hub.advance(5);
+    assert_eq!(gated.scheduler.finish(&gated.hub.fleet, check, &[value(0.0)]), None);
+    assert_eq!(gated.updated(), 1);
+    gated.check(&value(0.0));
+    assert_eq!(gated.updated(), 3);
 }
 
 #[test]
@@ -116,6 +127,7 @@ fn missing_data_holds_the_wave_and_its_soak() {
     gated.measure(4, &value(0.0));
     assert_eq!((gated.updated(), gated.reason()), (1, None));
     gated.measure(1, &value(0.0));
+    gated.check(&value(0.0));
     assert_eq!(gated.updated(), 3);
 }
 

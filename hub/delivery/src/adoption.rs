@@ -116,6 +116,19 @@ impl Delivery {
         (held, recorded.into_keys().cloned().collect())
     }
 
+    /// Call it before the application's releases stop describing these clusters.
+    pub(crate) fn note_brought(&mut self, id: AppId, clusters: &Clusters) {
+        let before = self.clone();
+        for (member, bundle) in before.members(id) {
+            for entries in bundle.entries.values() {
+                let running = entries.released.clusters() & clusters;
+                let own = running.iter().filter(|cluster| before.is_own_content(bundle, entries, *cluster));
+                let own = own.filter_map(|cluster| Some((cluster, entries.released.get(cluster)?.variant)));
+                self.bundle_mut(member).brought.extend(own);
+            }
+        }
+    }
+
     pub(crate) fn adopt_resynced(&mut self, library: Library<'_>) {
         let clusters = std::mem::take(&mut self.resynced).all();
         if clusters.is_empty() {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use hub_desired::source::catalog::spec::Approvers;
 use hub_releases::commands::{self, Command};
-use hub_releases::facts::{AppId, Number, Progress};
+use hub_releases::facts::{AppId, Application, Number, Progress};
+use hub_releases::policy::Stage;
 
 use crate::facts::{Actor, Delivery, wave_of};
 
@@ -15,7 +16,7 @@ impl Actor {
 }
 
 impl Delivery {
-    /// Whose approval a wave of a release needs. Empty if any operator's counts.
+    /// The people who must approve a wave of a release. Empty if any operator may.
     #[must_use]
     pub fn approvers(&self, id: AppId, release: Number, wave: usize) -> Vec<Approvers> {
         let (app, record) = (self.app(id), &self.records[&id]);
@@ -31,6 +32,16 @@ impl Delivery {
             .chain(now)
             .filter_map(|(spec, index)| wave_of(&spec.policy, index).approval.approvers().cloned())
             .collect()
+    }
+
+    /// Drops the stage's approvals of each release whose rollback has ended in `next`.
+    pub(crate) fn void_approvals(&mut self, next: &Application, stage: Stage) {
+        for release in self.app(next.id).live().to_vec() {
+            if release.is_rolled_back(stage) && next.releases[release.number].is_open(stage) {
+                let notes = Arc::make_mut(&mut self.records[&next.id].releases[&release.number]);
+                notes.approvals.retain(|given| release.declaration.waves[given.wave].stage != stage);
+            }
+        }
     }
 
     pub(crate) fn recount_approvals(&mut self, id: AppId) {

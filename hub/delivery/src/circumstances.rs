@@ -1,4 +1,4 @@
-//! What a plan needs to know about the clusters and the time. Other parts of the hub own it.
+//! A plan's input about the clusters and the time. Other parts of the hub own it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -142,7 +142,7 @@ impl Library<'_> {
         }
     }
 
-    /// What leaves a bundle between two variants. `None` if that can differ between clusters, or a body is missing.
+    /// The objects that leave a bundle between two variants. `None` if that can differ between clusters, or a body is missing.
     pub(crate) fn removals(self, from: Digest, to: Option<Digest>) -> Option<Arc<Removals>> {
         if let Some(removals) = self.cache.removals.borrow().get(&(from, to)) {
             return Some(Arc::clone(removals));

@@ -1,8 +1,8 @@
 //! Lists the waves whose metrics the leader must measure, and records the results.
 
 use hub_desired::source::catalog::spec::{MetricGate, PrometheusSpec};
-use hub_releases::facts::{AppId, Clusters, Count, Metrics, Number, Secs, Shared, Union, Version, places};
-use hub_releases::reports;
+use hub_releases::facts::{AppId, Clusters, Flag, Metrics, Number, Secs, Shared, Union, Version, places};
+use hub_releases::{Gated, reports};
 use serde::{Deserialize, Serialize};
 
 use crate::facts::journal::{Ending, Gate};
@@ -19,14 +19,10 @@ pub struct GatedWave {
     pub clusters: Clusters,
     /// The wave's own or, for a change that no earlier wave has tried, theirs.
     pub gates: Vec<(PrometheusSpec, MetricGate)>,
-    /// When the last of the running soaks ends, if the metrics stay good.
-    pub soak_ends_at: Option<Secs>,
-    /// Whether a cluster has no result.
-    pub has_unmeasured: bool,
     pub id: MeasuredWave,
 }
 
-/// What a measurement is about.
+/// The subject of a measurement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeasuredWave {
     pub app: AppId,
@@ -34,6 +30,8 @@ pub struct MeasuredWave {
     /// Its position among the release's waves.
     pub wave: usize,
     versions: Vec<(Version, Shared)>,
+    /// A good result does not end the soak of these places.
+    soaking: Shared,
 }
 
 /// The result of one measurement of all gates of a wave.
@@ -49,22 +47,23 @@ pub enum GateVerdict {
 impl Delivery {
     /// A wave stays listed after it has passed, until its release has finished the pipeline.
     #[must_use]
-    pub fn gated_waves(&self) -> Vec<GatedWave> {
+    pub fn gated_waves(&self, now: Secs) -> Vec<GatedWave> {
         let has_gates = |id: AppId| {
             self.app(id).live().iter().any(|release| release.declaration.waves.iter().any(|wave| wave.has_metric_gate))
         };
         let apps = self.rules.applications.iter().filter(|app| has_gates(app.id));
-        let waves =
-            apps.flat_map(|app| hub_releases::gated_waves(&self.rules, app).into_iter().map(|wave| (app.id, wave)));
-        waves.filter_map(|(app, (number, index, own))| self.gated_wave(app, number, index, &own)).collect()
+        let waves = apps
+            .flat_map(|app| hub_releases::gated_waves(&self.rules, app, now).into_iter().map(|wave| (app.id, wave)));
+        waves.filter_map(|(app, wave)| self.gated_wave(app, wave)).collect()
     }
 
-    fn gated_wave(&self, app: AppId, number: Number, index: usize, own: &Clusters) -> Option<GatedWave> {
+    fn gated_wave(&self, app: AppId, gated: Gated) -> Option<GatedWave> {
+        let Gated { release: number, wave: index, clusters: own, soaking } = gated;
         let (policy, notes) = (&self.app(app).releases[number].declaration, &self.records[&app].releases[&number]);
         let has_own = policy.waves[index].has_metric_gate;
-        let waves = std::iter::successors(Some(index), |index| policy.previous(*index).filter(|_| !has_own));
+        let waves = std::iter::successors(Some(index), |index| if has_own { None } else { policy.previous(*index) });
         let mut gates = Vec::new();
-        for index in waves.clone().filter(|index| policy.waves[*index].has_metric_gate) {
+        for index in waves.filter(|index| policy.waves[*index].has_metric_gate) {
             for gate in self.gates(app, number, index)? {
                 // The groups of a wave have the same gates.
                 if !gates.contains(&gate) {
@@ -72,24 +71,17 @@ impl Delivery {
                 }
             }
         }
-        let deployments = &self.app(app).deployments;
-        let soak_secs = waves.map(|index| policy.soak_secs(index)).max().unwrap_or(0);
-        let ends = deployments.measured.split(own).filter_map(|(count, _)| match count {
-            Count::Running(since) => Some(since + soak_secs),
-            Count::Stopped(_) => None,
-        });
         let stage = policy.waves[index].stage;
         let running = self.members(app).filter(|(_, bundle)| bundle.spec.stage() == stage);
-        let versions = deployments.runs.split(own).map(|(version, own)| (*version, own.into())).collect();
+        let versions =
+            self.app(app).deployments.runs.split(&own).map(|(version, own)| (*version, own.into())).collect();
         Some(GatedWave {
             bundle: notes.of_stage(stage)?.name.clone(),
             commit: notes.commit.clone(),
             group: notes.waves[index].group.clone(),
-            clusters: places::clusters_of(own) & running.map(|(_, bundle)| bundle.assigned()).union(),
+            clusters: places::clusters_of(&own) & running.map(|(_, bundle)| bundle.assigned()).union(),
             gates,
-            soak_ends_at: ends.max(),
-            has_unmeasured: !own.is_subset(&deployments.metrics.all()),
-            id: MeasuredWave { app, release: number, wave: index, versions },
+            id: MeasuredWave { app, release: number, wave: index, versions, soaking: soaking.into() },
         })
     }
 
@@ -108,13 +100,6 @@ impl Delivery {
         Some(wave.metrics.iter().map(|gate| (server.clone(), gate.clone())).collect())
     }
 
-    /// A retry measures these places again, for a whole soak. Otherwise the last breach would fail it at once.
-    pub(crate) fn forget_metrics(&mut self, app: AppId, places: &Clusters) {
-        let own = &mut self.rules.applications[app].deployments;
-        own.metrics.clear(places);
-        own.measured.clear(places);
-    }
-
     /// The result does not count for a cluster that has moved on since. Only a good one ends a breach.
     pub fn report_metrics(&mut self, measured: &MeasuredWave, verdict: &GateVerdict) {
         let release = self.rules.applications.find(measured.app).and_then(|app| app.releases.find(measured.release));
@@ -126,7 +111,12 @@ impl Delivery {
         let own = measured.versions.iter().map(|(version, own)| &*own.0 & app.deployments.runs.get(version)).union();
         let breached = &own & app.deployments.metrics.get(&Metrics::Bad);
         match verdict {
-            GateVerdict::Passed => reports::metrics(app, &own, Some(Metrics::Good)),
+            GateVerdict::Passed => {
+                reports::metrics(app, &own, Some(Metrics::Good));
+                let flags = &mut app.deployments.flags;
+                flags
+                    .set(Flag::MeasuredEarly, (flags.get(&Flag::MeasuredEarly) - &own) | (&own & &*measured.soaking.0));
+            }
             GateVerdict::Failed(_) => reports::metrics(app, &own, Some(Metrics::Bad)),
             GateVerdict::Tolerated | GateVerdict::NoData(_) => reports::metrics(app, &(&own - &breached), None),
         }

@@ -124,7 +124,7 @@ impl Delivery {
 
 fn unshelve(entries: &mut Entries, now: &Circumstances, cluster: Cluster, pair: Pair) {
     // A spoke does not report again on an entry that has not changed.
-    let unchanged = entries.generations.get(&cluster).copied().filter(|_| entries.pair(cluster) == Some(pair));
+    let unchanged = if entries.pair(cluster) == Some(pair) { entries.generations.get(&cluster).copied() } else { None };
     let listed = entries.listed.get(&cluster).copied();
     entries.assign(cluster, Some(pair));
     entries.listed.extend(listed.map(|objects| (cluster, objects)));

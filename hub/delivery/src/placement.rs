@@ -73,6 +73,7 @@ impl Delivery {
         let before = self.clone();
         let mut app = self.app(id).clone();
         let moved = app.deployments.stage.difference(&stages).all();
+        self.note_brought(id, &places::clusters_of(&moved));
         let gone = &moved - stages.all();
         reports::emptied(&mut app, &gone);
         app.deployments.unconfirmed.clear(&gone);

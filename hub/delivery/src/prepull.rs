@@ -91,7 +91,7 @@ impl Delivery {
         specs.any(|spec| spec.policy.waves.iter().any(|wave| wave.prepull))
     }
 
-    /// What is recorded about a goal.
+    /// The recorded state of a goal.
     #[must_use]
     pub fn pull_of(&self, goal: &PullGoal) -> (Option<&prepull::Progress>, Option<Pull>) {
         let Some(bundle) = self.bundles.get(&goal.bundle) else { return (None, None) };

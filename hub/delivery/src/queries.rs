@@ -1,4 +1,4 @@
-//! What spokes and people are told.
+//! Reads the facts for spokes and people.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::moves::Scene;
 use crate::plan::Answers;
 
 impl Delivery {
-    /// What the cluster's spoke must have, by name. `None` while a variable table is missing.
+    /// The entries that the cluster's spoke must have, by name. `None` while a variable table is missing.
     #[must_use]
     pub fn entries(&self, library: Library<'_>, cluster: Cluster) -> Option<BTreeMap<String, Entry>> {
         let all = self.bundles.values().flat_map(|bundle| &bundle.entries);
@@ -51,6 +51,7 @@ impl Delivery {
         let Some(released) = entries.released.get(cluster) else { return true };
         let is_same = |pair: Option<Pair>| pair.is_some_and(|pair| pair.variant == released.variant);
         is_same(bundle.wanted.get(cluster))
+            || bundle.brought.get(&cluster) == Some(&released.variant)
             || bundle.spec.home.map(|home| self.app(home.app)).is_some_and(|app| {
                 let mut own = app.deployments.stage.iter().filter_map(|(_, all)| places::find(all, cluster));
                 own.any(|place| app.releases.iter().rev().any(|release| is_same(bundle.goal(release.content, place))))
@@ -103,9 +104,9 @@ impl Delivery {
     pub fn rolled_back(&self, before: &Self) -> Clusters {
         let returned = self.rules.applications.iter().map(|app| {
             let now = app.deployments.flags.get(&Flag::Returned);
-            match before.rules.applications.find(app.id).filter(|_| !now.is_empty()) {
-                Some(old) => old.deployments.runs.difference(&app.deployments.runs).all() & now,
-                None => Clusters::new(),
+            match before.rules.applications.find(app.id) {
+                Some(old) if !now.is_empty() => old.deployments.runs.difference(&app.deployments.runs).all() & now,
+                _ => Clusters::new(),
             }
         });
         places::clusters_of(&returned.union())

@@ -11,7 +11,7 @@ use proto_model::{Health, Identity, ProblemReason, Report, Sync};
 use crate::circumstances::Circumstances;
 use crate::facts::{BundleId, Delivery, Status};
 
-/// What a report adds to the facts.
+/// A report's effect on the facts.
 enum News {
     Removed,
     Status { statuses: Vec<Status>, has_worked: bool },
@@ -48,7 +48,7 @@ impl Delivery {
         if has_worked {
             entries.status.put(&Status::Fresh, cluster, false);
         }
-        if let Some(home) = bundle.spec.home.filter(|_| has_new_hook) {
+        if has_new_hook && let Some(home) = bundle.spec.home {
             let app = &mut self.rules.applications[home.app];
             reports::hook(app, &places::within(app.deployments.stage.get(&home.stage), &[cluster].into()));
         }
@@ -113,10 +113,12 @@ impl Delivery {
                     let damaged = (&found.excused - &found.suspended) & self.rules.beside_soak(&app);
                     app.deployments.flags.add(Flag::Broken, &damaged);
                 }
-                let ended = found.rejected | starting.reached(deadline, now.now_secs, found.trying);
-                let failing = &found.failing | &found.outage | &ended;
+                let retried = &found.rejected & before.flags.get(&Flag::Retried);
+                let ended = (found.rejected - &retried) | starting.reached(deadline, now.now_secs, found.trying);
+                let slow = found.failing | retried;
+                let failing = &slow | &found.outage | &ended;
                 let flags = &mut app.deployments.flags;
-                flags.add(Flag::Patient, &(found.failing - found.outage - &ended));
+                flags.add(Flag::Patient, &(slow - found.outage - &ended));
                 flags.add(Flag::OwnFault, &(found.own_fault & &failing));
                 flags.add(Flag::Final, &ended);
                 let verdicts = [

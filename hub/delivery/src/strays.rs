@@ -59,7 +59,9 @@ impl Delivery {
         objects: &BTreeSet<Identity>,
     ) {
         let objects = self.new_stray_objects(cluster, name, objects.iter());
-        if let Some(id) = self.names.get(name).copied().filter(|_| !objects.is_empty()) {
+        if let Some(id) = self.names.get(name).copied()
+            && !objects.is_empty()
+        {
             let entries = &mut self.bundle_mut(id).entries[name];
             let mut permit = entries.permit(cluster);
             permit.keep.extend(objects);

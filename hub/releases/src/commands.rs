@@ -144,6 +144,9 @@ fn retry(app: &mut Application, stage: Stage, number: Number) {
     app.header_mut().stops.retain(|stop| stop.stage != stage || stop.release != number);
     lift_stops(app, stage, number);
     let release = app.releases.edit(number);
+    if release.is_rolled_back(stage) {
+        release.waves_mut(stage).for_each(|mark| mark.approvals = 0);
+    }
     if !release.is_open(stage) {
         release.marks.stages[stage].standing = Standing::Open;
         // They stay begun, so that the releases which this one has overtaken do not return.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::facts::{Application, Clusters, Flag, Hub, Metrics, Number, Release, Verdict};
+use crate::facts::{Application, Clusters, Flag, Hub, Metrics, Number, Release, Secs, Verdict};
 use crate::obstacles::NoObstacles;
 
 use crate::rules::holds::{self, Hold, Holds};
@@ -55,10 +55,19 @@ pub fn waves_of(hub: &Hub, app: &Application, release: Number, among: Clusters) 
     scene.divide(&app.releases[release], among).into_iter().map(|(turn, clusters)| (turn.index, clusters)).collect()
 }
 
-/// The clusters whose metrics can still decide anything, by their release and wave.
+/// The clusters of one wave whose metrics can still decide anything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gated {
+    pub release: Number,
+    pub wave: usize,
+    pub clusters: Clusters,
+    /// Those of them whose soak has not ended. They need another measurement after its end.
+    pub soaking: Clusters,
+}
+
 #[must_use]
-pub fn gated_waves(hub: &Hub, app: &Application) -> Vec<(Number, usize, Clusters)> {
-    let scene = Scene::new(hub, app, Moment { now: 0, obstacles: &NoObstacles });
+pub fn gated_waves(hub: &Hub, app: &Application, now: Secs) -> Vec<Gated> {
+    let scene = Scene::new(hub, app, Moment { now, obstacles: &NoObstacles });
     let own = &app.deployments;
     let mut started = own.with_verdict(Verdict::Passing) | own.with_verdict(Verdict::Failing);
     let unsettled = (&started - own.with_flag(Flag::Passed)) | own.metrics.get(&Metrics::Bad);
@@ -71,9 +80,12 @@ pub fn gated_waves(hub: &Hub, app: &Application) -> Vec<(Number, usize, Clusters
     let late = scene.judges(&unsettled).into_iter().map(|(turn, _, clusters)| (turn, clusters));
     let mut waves = Vec::new();
     for (turn, clusters) in under_way.chain(late) {
-        let gated = evidence::gated(turn, clusters & &started);
-        started -= &gated;
-        waves.extend((!gated.is_empty()).then_some((turn.release.number, turn.index, gated)));
+        let clusters = evidence::gated(turn, clusters & &started);
+        started -= &clusters;
+        if !clusters.is_empty() {
+            let soaking = &clusters - evidence::soaked_by(turn, &own.measured, clusters.clone());
+            waves.push(Gated { release: turn.release.number, wave: turn.index, clusters, soaking });
+        }
     }
     waves
 }

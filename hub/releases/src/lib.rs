@@ -25,7 +25,7 @@ pub mod reports;
 pub mod rows;
 pub mod rules;
 
-pub use explanation::{Waiting, clearance, explain, gated_waves, is_overtaken, waves_of};
+pub use explanation::{Gated, Waiting, clearance, explain, gated_waves, is_overtaken, waves_of};
 pub use facts::Hub;
 pub use planning::{Move, Plan, plan};
 pub use progress::{Blame, Soak, WaveReport, failing, in_doubt, not_returned, waves, ways_back};

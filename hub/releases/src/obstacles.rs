@@ -1,4 +1,4 @@
-//! What the rules ask their caller, because it takes the content itself, a calendar or the holds of the hub.
+//! The rules' questions to their caller. The answers need the content itself, a calendar or the holds of the hub.
 
 use crate::facts::{Application, Clusters, Release, Version};
 

@@ -66,7 +66,7 @@ pub enum OnFailure {
     Continue,
 }
 
-/// What a wave does about a cluster that is offline before its update.
+/// A wave's handling of a cluster that is offline before its update.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Offline {
     #[default]

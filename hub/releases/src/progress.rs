@@ -132,9 +132,7 @@ fn report(turn: Turn<'_>, members: Clusters) -> WaveReport {
 #[must_use]
 pub fn not_returned(hub: &Hub, app: &Application, moment: Moment<'_>, stage: Stage) -> Vec<(Option<Hold>, Clusters)> {
     let scene = Scene::new(hub, app, moment);
-    let is_rolled_back = |number: &Number| {
-        app.releases[*number].marks.stages.get(stage).is_some_and(|mark| mark.standing == Standing::RolledBack)
-    };
+    let is_rolled_back = |number: &Number| app.releases[*number].is_rolled_back(stage);
     let running = app.deployments.runs.select(|version| version.release.as_ref().is_some_and(is_rolled_back));
     let mut all = Vec::new();
     for (turn, _, mut stranded) in scene.judges(&(running & app.deployments.stage.get(&stage))) {

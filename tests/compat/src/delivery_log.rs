@@ -62,7 +62,7 @@ pub(crate) fn record() -> Result<Log> {
     }
     leader.report()?;
     for verdict in [GateVerdict::NoData("fixture".into()), GateVerdict::Passed, GateVerdict::Failed("fixture".into())] {
-        let wave = leader.fleet.delivery().gated_waves().pop().context("no wave is measured")?.id;
+        let wave = leader.fleet.delivery().gated_waves(0).pop().context("no wave is measured")?.id;
         leader.run(Command::MetricGate(GateResult { bundle: WEB.into(), wave, verdict }))?;
     }
     Ok(leader.log)

@@ -125,18 +125,6 @@ fn a_dependency_in_another_cluster_of_the_site_goes_first() {
 }
 
 #[test]
-fn the_spokes_of_a_site_can_share_an_application() {
-    let mut fleet = Fleet::default();
-    fleet.cluster("server", "site: oslo, role: db").cluster("till", "site: oslo, role: web");
-    fleet.policy("default", "waves: [{}]");
-    fleet.bundle("db", "targets: [{selector: {matchLabels: {role: db}}}], application: shop");
-    let needs_db = "dependsOn: [{bundle: db, sameLabel: site}], application: shop";
-    fleet.bundle("web", &format!("targets: [{{selector: {{matchLabels: {{role: web}}}}}}], {needs_db}"));
-    assert_eq!(fleet.image("db", "1").image("web", "1").push().settle().tags("web"), "- 1");
-    assert_eq!(fleet.image("db", "bad2").image("web", "2").push().settle().tags("web"), "- 1");
-}
-
-#[test]
 fn a_dependent_does_not_ship_while_its_dependency_has_an_error() {
     let mut fleet = web_and_db("", NEEDS_DB);
     assert_ne!(fleet.image("web", "2").write("db/db.yaml", "kind: [Deployment").push_with_errors(), "");
@@ -149,4 +137,12 @@ fn an_image_that_cannot_be_pulled_leaves_no_other_suspect() {
     let mut fleet = web_and_db(ROLLS_BACK, NEEDS_DB);
     fleet.image("db", "2").push().run(30).image("web", "missing2").push().settle();
     assert_eq!([fleet.histories("db"), fleet.histories("web")], ["1,2 1,2 1,2", "1,missing2,1 1 1"]);
+}
+
+#[test]
+fn a_later_commit_does_not_take_a_dependent_past_its_dependency() {
+    let mut fleet = web_and_db(ROLLS_BACK, NEEDS_DB);
+    fleet.image("db", "bad2").image("web", "2").push().settle();
+    assert_eq!(fleet.config("web", "text", "hello").push().settle().tags("web"), "1 1 1");
+    assert_eq!(fleet.image("db", "3").push().settle().tags("web"), "2 2 2");
 }

@@ -112,6 +112,7 @@ fn measured_web() -> Fleet {
 fn a_metric_gate_holds_without_data_and_fails_a_healthy_release() {
     let mut fleet = measured_web();
     assert_eq!(fleet.image("web", "2").push().settle().tags("web"), "2 1 1");
+    assert_eq!(fleet.report_metrics(Metrics::Good).settle().tags("web"), "2 1 1", "the soak's end is not measured yet");
     assert_eq!(fleet.report_metrics(Metrics::Good).settle().tags("web"), "2 2 2");
     fleet.image("web", "3").push().run(MINUTE).report_metrics(Metrics::Bad).settle();
     assert_eq!(fleet.histories("web"), "1,2,3,2 1,2 1,2");
@@ -122,6 +123,7 @@ fn a_restored_hub_measures_the_canary_that_already_runs_the_head() {
     let mut fleet = measured_web();
     let backup = fleet.image("web", "2").push().run(MINUTE).log().backup();
     assert_eq!(fleet.restore(&backup).resume_hub().command("web", &Verb::Resume).settle().tags("web"), "2 1 1");
+    assert_eq!(fleet.report_metrics(Metrics::Good).settle().tags("web"), "2 1 1", "the soak's end is not measured yet");
     assert_eq!(fleet.report_metrics(Metrics::Good).settle().tags("web"), "2 2 2");
 }
 

@@ -4,7 +4,7 @@ use hub_delivery::Verb;
 use hub_releases::rules::holds::Hold;
 use tests_delivery::yaml;
 
-use crate::fixtures::{APPROVAL, assert_calm, web, web_and_db, web_with_rest};
+use crate::fixtures::{APPROVAL, IN_SHOP, assert_calm, web, web_and_db, web_with_rest};
 
 #[test]
 fn nothing_moves_until_the_hub_is_resumed() {
@@ -100,4 +100,14 @@ fn a_bundle_that_is_newer_than_the_backup_waits_also_if_git_is_read_after_the_re
     fleet.restore(&backup).settle().bundle("db", "").image("db", "1").push().resume_hub().settle();
     assert_eq!((&*fleet.tags("db"), fleet.hold("db", "a")), ("- - -", Some(Hold::Recovery)));
     assert_eq!(fleet.command("db", &Verb::Resume).settle().tags("db"), "1 1 1");
+}
+
+#[test]
+fn a_restored_hub_may_send_a_rollback_to_content_from_a_former_application() {
+    let mut fleet = web_and_db("", "");
+    fleet.bundle("db", IN_SHOP).bundle("web", IN_SHOP).image("web", "2").push().settle().roll_back("web").settle();
+    assert_eq!(fleet.histories("web"), "1,2,1 1,2,1 1,2,1");
+    let delivery = fleet.log().state();
+    let web = delivery.named("main/web").unwrap();
+    assert!(web.assigned().iter().all(|cluster| delivery.is_own_content(web, &web.entries["main/web"], cluster)));
 }

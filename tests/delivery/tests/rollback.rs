@@ -117,3 +117,11 @@ fn a_rollback_runs_the_rollback_hooks_unless_the_policy_asks_for_upgrade_hooks()
         assert_eq!([runs, fleet.tags("undo")], [migrations, undone], "{policy}");
     }
 }
+
+#[test]
+fn a_retry_after_a_rollback_needs_its_approval_again() {
+    let mut fleet = web_with_rest("", APPROVAL);
+    fleet.image("web", "2").push().settle().approve("web").settle().roll_back("web").settle();
+    assert_eq!(fleet.command("web", &Verb::Retry { cluster: None }).settle().tags("web"), "2 1 1");
+    assert_eq!(fleet.approve("web").settle().tags("web"), "2 2 2");
+}

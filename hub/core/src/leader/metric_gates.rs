@@ -17,9 +17,7 @@ use crate::state::Fleet;
 use crate::state::command::GateResult;
 use crate::state::stored_text::{GATE_ERROR, GATE_SERIES};
 
-/// A soak's last measurement starts this long before its end, whatever the interval.
-const LAST_CHECK_MILLIS: u64 = 3_000;
-/// The pause before a check that is early because further clusters have been updated.
+/// The pause before a check that is early, because further clusters have been updated or have ended their soak.
 const EARLY_CHECK_MILLIS: u64 = 2_000;
 
 /// One measurement of all gates of a wave.
@@ -51,7 +49,8 @@ struct WaveChecks {
 impl GateScheduler {
     /// The checks to start at fleet time `now_millis`. A wave gets no other until its check is finished.
     pub fn due(&mut self, fleet: &Fleet, now_millis: u64) -> Vec<Check> {
-        let waves = if fleet.recovery().is_none() { fleet.delivery().gated_waves() } else { Vec::new() };
+        let waves =
+            if fleet.recovery().is_none() { fleet.delivery().gated_waves(now_millis / 1_000) } else { Vec::new() };
         self.waves.retain(|own, checks| checks.is_in_flight || waves.iter().any(|wave| key(&wave.id) == *own));
         let mut due = Vec::new();
         for wave in waves {
@@ -81,12 +80,9 @@ impl WaveChecks {
     fn is_due(&self, wave: &GatedWave, now_millis: u64) -> bool {
         let Some((last_millis, measured)) = &self.last else { return true };
         let interval_secs = wave.gates.iter().map(|(server, _)| server.interval.secs).min().unwrap_or(1);
-        let last_check = wave.soak_ends_at.map(|secs| (secs * 1_000).saturating_sub(LAST_CHECK_MILLIS));
-        let has_new_clusters = wave.has_unmeasured && *measured != wave.id;
         !self.is_in_flight
             && (last_millis + interval_secs * 1_000 <= now_millis
-                || has_new_clusters && last_millis + EARLY_CHECK_MILLIS <= now_millis
-                || last_check.is_some_and(|at| *last_millis < at && at <= now_millis))
+                || *measured != wave.id && last_millis + EARLY_CHECK_MILLIS <= now_millis)
     }
 }
 

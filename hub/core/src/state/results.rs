@@ -105,6 +105,7 @@ results! {
     RolloutSuperseded: superseded(bundle) "{bundle}: superseded by the queued release";
     RolloutRestarted: retried_after_abort(bundle) "{bundle}: goes on with what was aborted"
         => "{bundle}: restarted the rollout";
+    RolloutRestarted: retried_with_newer(bundle, commit) "{bundle}: ended the stop, and started the newer commit {commit}";
     ClustersRetried: clusters_retried(bundle, clusters) "{bundle}: trying again in {clusters}";
     ClusterSkipped: cluster_skipped(bundle, cluster) "{bundle}: leaves {cluster} out of this rollout"
         => "{bundle}: skipped {cluster} in this rollout";

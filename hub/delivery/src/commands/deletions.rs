@@ -16,7 +16,7 @@ use crate::library::Library;
 use crate::moves::{Doubt, Scene, State, Step};
 use crate::plan::Answers;
 
-/// What an approval would delete in one cluster.
+/// The objects that an approval would delete in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldDeletion {
     pub cluster: Cluster,

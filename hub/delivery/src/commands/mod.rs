@@ -10,7 +10,7 @@ use std::sync::Arc;
 use defaults::Stage;
 pub use deletions::{HeldDeletion, held_digest};
 use hub_releases::commands::{self, Command};
-use hub_releases::facts::{Cause, Cluster, Clusters, Number, Progress, Standing, places};
+use hub_releases::facts::{AppId, Cause, Cluster, Clusters, Flag, Number, Progress, Standing, Verdict, places};
 use hub_releases::rules::holds::Hold;
 pub use verbs::{Done, Refusal, Verb};
 
@@ -59,15 +59,24 @@ impl Delivery {
                 _ => {}
             }
         }
+        self.void_approvals(&rules.applications[home.app], home.stage);
         self.follow(rules);
-        self.records[&home.app].starting.clear(&restarted);
-        self.forget_metrics(home.app, &restarted);
+        self.restart_trials(home.app, &restarted);
         if let Some(number) = done.release {
             let decisions = &mut Arc::make_mut(&mut self.records[&home.app].releases[&number]).decisions;
             decisions.push(Decision { stage: home.stage, act, by: by.clone() });
             decisions.drain(..decisions.len().saturating_sub(DECISIONS_KEPT));
         }
         Ok(done)
+    }
+
+    /// The places get a new deadline and new measurements. Their last reports would fail a retry at once.
+    fn restart_trials(&mut self, app: AppId, restarted: &Clusters) {
+        self.records[&app].starting.clear(restarted);
+        let own = &mut self.rules.applications[app].deployments;
+        own.metrics.clear(restarted);
+        own.measured.clear(restarted);
+        own.flags.add(Flag::Retried, &(restarted & own.verdict.get(&Verdict::Failing)));
     }
 
     /// Repeating a rollback goes no further back.

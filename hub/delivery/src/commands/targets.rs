@@ -1,7 +1,7 @@
 //! The names by which people and clients refer to a release, and the stop that a manual rollback leaves.
 
 use hub_desired::goal::release_digest;
-use hub_releases::facts::{Cause, ContentId, Number, Standing, Stop};
+use hub_releases::facts::{Cause, ContentId, Number, Stop};
 use hub_releases::rules::holds::Hold;
 use proto_model::Digest;
 
@@ -112,8 +112,7 @@ impl Delivery {
     #[must_use]
     pub fn pin(&self, bundle: &str) -> Option<&Stop> {
         let (stop, app) = (self.manual_stop(bundle)?, self.stage_of(bundle).ok()?.app);
-        let mark = app.releases.find(stop.release)?.marks.stages.get(stop.stage)?;
-        (mark.standing == Standing::RolledBack).then_some(stop)
+        app.releases.find(stop.release)?.is_rolled_back(stop.stage).then_some(stop)
     }
 
     pub(super) fn stage_of(&self, bundle: &str) -> Result<Stage<'_>, Refusal> {

@@ -29,7 +29,7 @@ pub enum Verb {
     },
 }
 
-/// What a command has acted on. Compare it with that of the preview, because a newer commit can change it.
+/// The target that a command has acted on. Compare it with that of the preview, because a newer commit can change it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Done {
     pub release: Option<Number>,

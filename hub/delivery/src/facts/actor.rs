@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Who gave a command.
+/// The author of a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
     /// As in the audit log.

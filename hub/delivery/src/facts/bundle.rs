@@ -22,7 +22,7 @@ pub type BundleId = u64;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Bundle {
     pub spec: Arc<Spec>,
-    /// What Git's head gives each cluster.
+    /// Each cluster's goal at Git's head.
     pub wanted: Pairs,
     /// Its part of each content of its application, by place.
     pub goals: OrdMap<ContentId, Pairs>,
@@ -42,6 +42,8 @@ pub struct Bundle {
     pub emptied: Column<u64>,
     /// The objects that have come from another application, with their former bundle. No rollback deletes them.
     pub taken_over: OrdMap<Identity, BundleId>,
+    /// The variant that Git had given a cluster before it entered its stage or application. No release records that.
+    pub brought: OrdMap<Cluster, Digest>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -119,7 +121,7 @@ impl Bundle {
         self.entries.iter().find(|(_, entries)| entries.released.get(cluster).is_some())
     }
 
-    /// What the cluster is told to run, as its release has it.
+    /// The cluster's assignment, as its release has it.
     #[must_use]
     pub fn released(&self, cluster: Cluster) -> Option<Pair> {
         self.entries.values().find_map(|entries| entries.released.get(cluster))
@@ -158,6 +160,7 @@ impl Bundle {
         for name in Vec::from_iter(names.map(|(name, _)| name.clone())) {
             self.forget_entry(&name, cluster);
         }
+        self.brought.remove(&cluster);
         self.unassigned.clear(&[cluster].into());
         self.approved.clear(&[cluster].into());
     }

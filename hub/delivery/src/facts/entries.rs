@@ -1,4 +1,4 @@
-//! What spokes are told to run under one name, and what they say about it.
+//! The spokes' assignments under one name, and their reports.
 
 use hub_desired::goal::Pair;
 use hub_releases::facts::{Cluster, Column};
@@ -17,7 +17,7 @@ pub struct Entries {
     pub fitted: OrdMap<Cluster, Digest>,
     /// The objects that a spoke has listed for a variant which a restored hub lacks, or for a stray bundle.
     pub listed: OrdMap<Cluster, Digest>,
-    /// What an observing cluster ran before. It gets that back when it stops observing.
+    /// An observing cluster's earlier assignment. It gets that back when it stops observing.
     pub shelved: OrdMap<Cluster, Pair>,
     /// A cluster without one may delete nothing.
     pub permits: OrdMap<Cluster, Permit>,
@@ -82,7 +82,7 @@ impl Entries {
         Self { released: Pairs { tables: wanted.tables.clone(), ..Pairs::default() }, ..Self::default() }
     }
 
-    /// What the cluster is told to run.
+    /// The cluster's assignment.
     #[must_use]
     pub fn pair(&self, cluster: Cluster) -> Option<Pair> {
         let pair = self.released.get(cluster)?;

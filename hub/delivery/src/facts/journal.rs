@@ -1,4 +1,4 @@
-//! What has happened to each stage, in the terms of people: numbered rollouts with their times, endings and causes.
+//! The history of each stage, in the terms of people: numbered rollouts with their times, endings and causes.
 //!
 //! No rule reads it. A rollout outlives its release, so it has all that `drover history` prints.
 

@@ -1,4 +1,4 @@
-//! What the rules do not store about an application: its bundles, its deadlines, and who has decided what.
+//! An application's facts outside the rules: its bundles, its deadlines and its operators' decisions.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

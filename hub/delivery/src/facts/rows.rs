@@ -57,6 +57,7 @@ pub enum BundleRow {
     Deleted(Column<(u64, u64)>),
     Emptied(Column<u64>),
     TakenOver(Edits<Identity, BundleId>),
+    Brought(Edits<Cluster, Digest>),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -140,6 +141,7 @@ fn bundle_rows(before: &Bundle, after: &Bundle) -> Vec<BundleRow> {
         flipped(&before.deleted, &after.deleted).map(BundleRow::Deleted),
         flipped(&before.emptied, &after.emptied).map(BundleRow::Emptied),
         edits(&before.taken_over, &after.taken_over).map(BundleRow::TakenOver),
+        edits(&before.brought, &after.brought).map(BundleRow::Brought),
     ];
     let mut rows = Vec::from_iter(rows.into_iter().flatten());
     rows.extend(
@@ -171,6 +173,7 @@ fn store_bundle(bundle: &mut Bundle, rows: &[BundleRow]) {
             BundleRow::Deleted(column) => bundle.deleted.toggle(column),
             BundleRow::Emptied(column) => bundle.emptied.toggle(column),
             BundleRow::TakenOver(edits) => edit(&mut bundle.taken_over, edits),
+            BundleRow::Brought(edits) => edit(&mut bundle.brought, edits),
         }
     }
 }

@@ -15,7 +15,7 @@ impl Delivery {
         let running = app.deployments.runs.key_of(place).and_then(|version| version.release);
         let earlier = app.releases.iter().rev().filter(|release| running.is_none_or(|own| release.number <= own));
         // A rename rewrites the newest release in place, so its goal can differ from the entry that it has brought.
-        let followed = running.filter(|_| !bundle.unassigned.get(&()).contains(cluster));
+        let followed = if bundle.unassigned.get(&()).contains(cluster) { None } else { running };
         let mut compared = earlier.map(|release| {
             (release.number, followed == Some(release.number) || bundle.goal(release.content, place) == Some(pair))
         });

@@ -38,7 +38,7 @@ impl Scene<'_> {
     /// The release that stands for the rollback. Each cluster has its own way back, which can be an older one.
     fn way_back(self, first_withdrawn: Number, is_requested: bool) -> Option<Number> {
         let stop = self.app.header.stops.iter().rfind(|stop| stop.stage == self.stage);
-        if let Some(Cause::Person { base }) = stop.map(|stop| &stop.cause).filter(|_| is_requested) {
+        if is_requested && let Some(Cause::Person { base }) = stop.map(|stop| &stop.cause) {
             return *base;
         }
         let returned = self.returned();

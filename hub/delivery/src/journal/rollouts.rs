@@ -65,7 +65,7 @@ impl Scene<'_> {
         let has_failed = stops.any(|stop| matches!(stop.cause, Cause::Failure(_)));
         let front = self.waves(release).find(|index| release.marks.waves[*index].progress != Progress::Passed);
         let upstream =
-            |own: &usize| policy.upstream.get(own).copied().filter(|_| !release.marks.stages[*own].is_hotfix);
+            |own: &usize| if release.marks.stages[*own].is_hotfix { None } else { policy.upstream.get(own).copied() };
         let mut earlier_stages = std::iter::successors(upstream(&stage), upstream);
         match (release.marks.stages[stage].standing, front) {
             (Standing::Aborted, _) => Some(Ending::Aborted(by(Act::Abort))),

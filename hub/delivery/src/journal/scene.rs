@@ -36,7 +36,7 @@ impl<'a> Scene<'a> {
         self.earlier?.releases.find(number).map(Arc::as_ref)
     }
 
-    /// Who has given this command in this entry.
+    /// The author of this command, if it is in this entry.
     pub(super) fn requester(self, act: Act) -> Option<Actor> {
         let last = self.record().last_decision(self.stage, &[act])?;
         let known = self.before.records.get(&self.app.id).and_then(|record| record.last_decision(self.stage, &[act]));

@@ -56,7 +56,10 @@ impl Delivery {
         let permit = scene.permit(step, running.map(|(_, entries)| entries).or(before.entries.get(&before.spec.name)));
         // Under a new name, a spoke would orphan what the old one keeps, and could undo only to nothing.
         let keeps_name = step.to.is_none() || !permit.keep.is_empty() || permit.revert.is_some();
-        let name = running.map(|(name, _)| name).filter(|_| keeps_name).unwrap_or(&before.spec.name);
+        let name = match running {
+            Some((name, _)) if keeps_name => name,
+            _ => &before.spec.name,
+        };
         let bundle = self.bundle_mut(step.bundle);
         let mut issue = |name: &String, pair, permit: Permit| {
             let entries = bundle.entries.entry(name.clone()).or_insert_with(|| Entries::like(&before.wanted));
@@ -128,16 +131,12 @@ impl Scene<'_> {
         if step.is_back || hands_over {
             return true;
         }
-        // What is removed may still be needed until the rest is updated.
+        // A removed bundle may still be needed until the rest is updated.
         let Some(loaded) = step.to.and_then(|to| self.library.variant(&to.variant)) else {
             return all.iter().all(|other| other.to.is_none());
         };
-        let spec = &self.delivery.bundles[&step.bundle].spec;
-        let home = spec.home;
-        // A variant does not name the dependencies with `sameLabel`.
-        let at_site = spec.depends_on.iter().filter(|own| own.same_label.is_some()).map(|own| &own.bundle);
-        let names = loaded.meta.depends_on.iter().map(|own| &own.bundle).chain(at_site);
-        let dependencies = names.filter_map(|name| self.delivery.names.get(name));
+        let home = self.delivery.bundles[&step.bundle].spec.home;
+        let dependencies = loaded.meta.depends_on.iter().filter_map(|own| self.delivery.names.get(&own.bundle));
         dependencies.filter(|id| self.delivery.bundles[*id].spec.home == home).all(|id| {
             let running = self.delivery.bundles[id].running(step.cluster);
             all.iter().all(|other| other.bundle != *id || other.to.is_none())
@@ -152,7 +151,9 @@ impl Scene<'_> {
         let pending = before.filter(|entries| !entries.has_pruned(cluster)).map(|entries| entries.permit(cluster));
         let mut permit = step.removals.permit(&bundle.spec.guard).and(&pending.unwrap_or_default());
         permit.keep.extend(before.map(|entries| self.still_kept(entries, cluster)).unwrap_or_default());
-        if let Some(after) = step.to.and_then(|to| self.library.identities(to)).filter(|_| !permit.keep.is_empty()) {
+        if !permit.keep.is_empty()
+            && let Some(after) = step.to.and_then(|to| self.library.identities(to))
+        {
             let declared =
                 Vec::from_iter(permit.keep.iter().filter(|object| after.objects.contains_key(object)).cloned());
             declared.iter().for_each(|object| permit.stop_keeping(object));
@@ -177,9 +178,12 @@ impl Scene<'_> {
 
     /// Undoing a rollback would bring the failed release back.
     fn revert(self, step: &Step) -> Option<RevertPermit> {
+        if step.to.is_none() || step.is_back {
+            return None;
+        }
         let bundle = &self.delivery.bundles[&step.bundle];
         let spec = self.delivery.spec_in(bundle.spec.home?.app, step.version, step.bundle);
-        let after = spec.policy.revert_if_cut_off.filter(|_| step.to.is_some() && !step.is_back)?;
+        let after = spec.policy.revert_if_cut_off?;
         let kinds = &spec.guard.protected_kinds | &bundle.spec.guard.protected_kinds;
         let protected_kinds = &kinds - &Guard::default().protected_kinds;
         Some(RevertPermit { after_secs: after.secs, attempt: self.now.next_generation(step.cluster), protected_kinds })

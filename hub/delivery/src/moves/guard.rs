@@ -80,7 +80,9 @@ impl Scene<'_> {
         let mut limits = Vec::from_iter(guard.exceeded(&moves).flat_map(|(_, limits)| limits));
         // The release that a rollback restores ran without the bundle, so no mistake in Git is behind that.
         limits.retain(|limit| !(step.is_back && matches!(limit, Limit::EmptiedClusters { .. })));
-        limits.extend(fleet.filter(|_| step.removals.counted > 0).cloned());
+        if step.removals.counted > 0 {
+            limits.extend(fleet.cloned());
+        }
         (!limits.is_empty() || step.doubt.is_some() && step.removals.may_delete_wanted()).then_some(limits)
     }
 

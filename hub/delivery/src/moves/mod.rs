@@ -1,4 +1,4 @@
-//! What a move does to each bundle and object in a cluster.
+//! The effect of a move on each bundle and object in a cluster.
 //!
 //! The rules move a place to a version. That is a [`Step`] for each bundle whose content differs there. The same steps
 //! first tell the rules whether the deletion guard holds the move, and then become entries.

@@ -25,7 +25,10 @@ impl Delivery {
             let mut rest = &foreign - places::within(&foreign, &frozen);
             for release in app.live().iter().rev() {
                 let same = &rest - app.differing(version.content, release.content, &rest);
-                for (member, bundle) in before.members(id).filter(|_| !same.is_empty()) {
+                if same.is_empty() {
+                    continue;
+                }
+                for (member, bundle) in before.members(id) {
                     let (none, next) = (Pairs::default(), self.bundle_mut(member));
                     let goal = bundle.goals.get(&release.content).unwrap_or(&none);
                     next.edit_goal(version.content, |own| own.copy(goal, &same));

@@ -7,7 +7,10 @@ use crate::facts::{Delivery, Entries, Status};
 impl Delivery {
     /// `clusters` are those whose entries have been issued since `before`.
     pub(crate) fn keep_unchanged(&mut self, before: &Self, clusters: &Clusters) {
-        for (id, bundle) in before.bundles.iter().filter(|_| !clusters.is_empty()) {
+        if clusters.is_empty() {
+            return;
+        }
+        for (id, bundle) in &before.bundles {
             for (name, old) in &bundle.entries {
                 let Some(new) = self.bundles.get(id).and_then(|bundle| bundle.entries.get(name)) else { continue };
                 if new.generations.ptr_eq(&old.generations) {

@@ -17,7 +17,7 @@ use crate::moves::Scene;
 pub struct Plan {
     /// When a soak, a grace period or a deadline ends. Until then, only new input can change anything.
     pub wake_at: Option<Secs>,
-    /// What clusters wait for. Each plan repeats a request until it is [answered](Delivery::backfill).
+    /// The renderings that clusters wait for. Each plan repeats a request until it is [answered](Delivery::backfill).
     pub backfills: Vec<Backfill>,
 }
 

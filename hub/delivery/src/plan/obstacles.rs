@@ -41,10 +41,10 @@ impl<'a> Answers<'a> {
         unfit.union()
     }
 
-    /// What is pending at Git's head too is being rendered already.
+    /// A goal that is pending at Git's head too is being rendered already.
     fn preparing(&self, app: &Application, version: Version, among: &Clusters) -> Clusters {
         let unknown = among & app.unknown(version.content);
-        let Some(number) = version.release.filter(|_| !unknown.is_empty()) else { return unknown };
+        let (Some(number), false) = (version.release, unknown.is_empty()) else { return unknown };
         for (id, bundle) in self.scene.delivery.members(app.id) {
             let lacking = unknown.iter().filter(|place| {
                 let goal = bundle.goal(version.content, *place).filter(|goal| !is_content(&goal.variant));

@@ -16,7 +16,7 @@ use crate::library::BodyKind;
 /// Bodies that must be stored before a publish. Bundles usually share a cluster's variables, which are then here once.
 pub type NewBodies = BTreeMap<Digest, (BodyKind, Vec<u8>)>;
 
-/// What Git's head says about all bundles of one source. Names are full. A bundle that it does not list has left Git.
+/// All bundles of one source at Git's head. Names are full. A bundle that it does not list has left Git.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SourceGoals {
     pub bundles: BTreeMap<String, Desired>,
@@ -51,7 +51,7 @@ pub struct Desired {
     pub has_late_checks: bool,
 }
 
-/// What has happened to a bundle's inputs since it was last in [`SourceGoals::bundles`]. Changes of clusters do not count.
+/// The changes of a bundle's inputs since it was last in [`SourceGoals::bundles`]. Changes of clusters do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Inputs {
     /// Its files, its declaration or a variable set of its source may have changed. In doubt, say yes.
@@ -61,7 +61,7 @@ pub struct Inputs {
     pub origin: Origin,
 }
 
-/// Who may have changed a bundle's content.
+/// The possible cause of a change in a bundle's content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Origin {
     /// A commit has touched the bundle, so its release needs only the approvals of its policy.

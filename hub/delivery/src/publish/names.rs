@@ -11,7 +11,7 @@ use super::rerendering::is_rerendered;
 use crate::facts::{Bundle, BundleId, Delivery, Pairs};
 use crate::library::Library;
 
-/// What the bundles of one publish have in common.
+/// The context that the bundles of one publish share.
 pub(super) struct Naming<'a> {
     pub(super) head: Head<'a>,
     pub(super) commit: Commit,
@@ -86,7 +86,7 @@ impl Naming<'_> {
             rename(delivery, id, name, known);
             return Ok(id);
         }
-        // What takes over from a bundle whose removal has begun is a new bundle.
+        // The successor of a bundle whose removal has begun is a new bundle.
         match gone
             .values()
             .find(|former| former.spec.is_declared && share_objects(self.library, &former.wanted, &goals.wanted))
@@ -129,7 +129,7 @@ impl Naming<'_> {
 
     fn follow_goal(&self, delivery: &mut Delivery, id: BundleId, changed: &Clusters) {
         let bundle = Arc::clone(&delivery.bundles[&id]);
-        let Some(home) = bundle.spec.home.filter(|_| !changed.is_empty()) else { return };
+        let (Some(home), false) = (bundle.spec.home, changed.is_empty()) else { return };
         delivery.refresh(id, &places::within(delivery.app(home.app).deployments.stage.get(&home.stage), changed));
         if !bundle.taken_over.is_empty() {
             let all = bundle.wanted.clusters();

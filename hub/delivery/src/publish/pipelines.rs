@@ -18,7 +18,7 @@ use super::head::Defect;
 use crate::content::fields;
 use crate::facts::{BundleId, Delivery, Home, Record, Spec};
 
-/// What the bundles of a stage have in common.
+/// The key that the bundles of a stage share.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Group {
     Application { name: String, policy: String },
@@ -55,7 +55,7 @@ impl Delivery {
             let app = known.unwrap_or_else(|| self.add_app(&mut grouped.fresh));
             pipeline.values().for_each(|members| self.settle_stage(app, members));
         }
-        // What has left Git is removed by itself.
+        // A bundle that has left Git is removed by itself.
         let own =
             self.bundles.iter().filter(|(_, bundle)| bundle.spec.source() == source && bundle.spec.home.is_none());
         let strays = own.filter(|(_, bundle)| !bundle.spec.is_declared && !bundle.entries.is_empty());
@@ -144,6 +144,7 @@ impl Delivery {
     }
 
     fn dissolve(&mut self, app: AppId) {
+        self.note_brought(app, &places::clusters_of(&self.app(app).deployments.stage.all()));
         commits::remove(&mut self.rules, app);
         for id in self.records.remove(&app).unwrap_or_default().members {
             let bundle = self.bundle_mut(id);

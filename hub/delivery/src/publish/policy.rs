@@ -83,7 +83,7 @@ impl Delivery {
         changed.collect()
     }
 
-    /// The order within an application is up to its moves, except between the spokes of a site.
+    /// The order within an application is up to its moves, except between two stages in the spokes of a site.
     fn dependencies(&self, app: AppId) -> Vec<Dependency> {
         let declared = self.members(app).filter(|(_, bundle)| bundle.spec.is_declared);
         let all =
@@ -106,7 +106,7 @@ impl Delivery {
 
 /// The clusters without the label go first, and carry the wave's approval. A wave with `take` is one group.
 fn groups(wave: &spec::Wave, labels: &Index, clusters: &Clusters) -> Vec<(String, Selector)> {
-    let Some(key) = wave.group_by.as_ref().filter(|_| wave.take.is_none()) else {
+    let (Some(key), None) = (&wave.group_by, wave.take) else {
         return vec![(String::new(), wave.selector.clone())];
     };
     let selected = labels.select(&wave.selector) & clusters;

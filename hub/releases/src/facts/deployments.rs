@@ -46,6 +46,10 @@ pub enum Flag {
     Final,
     /// No other application can be the cause of its failure.
     OwnFault,
+    /// A person has retried it while it was failing, so a rejected apply has until the deadline too. The caller sets it.
+    Retried,
+    /// Its last good measurement began before its soak had ended.
+    MeasuredEarly,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

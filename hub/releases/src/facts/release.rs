@@ -118,12 +118,21 @@ impl Release {
         self.marks.stages.get(stage).is_none_or(|mark| mark.standing == Standing::Open)
     }
 
+    /// Whether it is withdrawn from the stage, and its clusters there must go back.
+    #[must_use]
+    pub fn is_rolled_back(&self, stage: Stage) -> bool {
+        self.marks.stages.get(stage).is_some_and(|mark| mark.standing == Standing::RolledBack)
+    }
+
     /// Whether the stage before has passed it, or it needs none.
     #[must_use]
     pub fn has_arrived(&self, stage: Stage) -> bool {
         self.declaration.first_wave(stage).is_some_and(|index| {
-            let previous = self.declaration.previous(index).filter(|_| !self.marks.stages[stage].is_hotfix);
-            previous.is_none_or(|previous| self.marks.waves[previous].progress == Progress::Passed)
+            self.marks.stages[stage].is_hotfix
+                || self
+                    .declaration
+                    .previous(index)
+                    .is_none_or(|previous| self.marks.waves[previous].progress == Progress::Passed)
         })
     }
 

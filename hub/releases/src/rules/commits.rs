@@ -111,7 +111,7 @@ pub fn settle(hub: &mut Hub, head: &impl Head, changed: &[AppId]) {
     }
     for id in changed {
         let mut next = hub.applications[*id].clone();
-        // What is needed depends on the facts alone.
+        // The needed releases depend on the facts alone.
         let moment = Moment { now: 0, obstacles: &NoObstacles };
         memory::forget(&Scene::new(hub, &hub.applications[*id], moment), &mut next, head.remembered());
         mark_reverts(&mut next);

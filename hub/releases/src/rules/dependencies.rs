@@ -1,4 +1,5 @@
-//! Rule 8: a dependency must work, and have its change of the same commit. `until: current` adds its earlier changes.
+//! Rule 8: a dependency must work, and have its part of each commit that changed both. `until: current` adds its other
+//! earlier changes.
 
 use std::sync::Arc;
 
@@ -15,28 +16,43 @@ fn waiting_for(turn: Turn<'_>, dependency: &Dependency, among: &Clusters) -> Clu
     let hub = turn.scene.hub;
     let Some(other) = hub.named(&dependency.name) else { return Clusters::new() };
     let subject = among & hub.labels.select(&dependency.selector);
-    let theirs = other.deployments.stage.select(|stage| dependency.stage.is_none_or(|named| named == *stage));
-    if dependency.sites.is_none() {
-        let ready = ready(turn, dependency, other, &places::within(&theirs, &places::clusters_of(&subject)));
-        return &subject - places::within(&subject, &places::clusters_of(&ready));
-    }
-    let sites = hub.labels.groups(dependency.sites.as_ref()).filter(|site| !site.is_disjoint(&subject));
-    let mut needed = sites.clone().union() & turn.scene.sites(Site::Managed) & theirs;
-    // An application moves as a whole in each cluster, so its dependents cannot wait for each other.
-    if other.id == turn.app().id {
-        needed -= hub.labels.select(&dependency.selector);
-    }
-    let behind = &needed - ready(turn, dependency, other, &needed);
-    sites.filter(|site| !site.is_disjoint(&behind)).union() & &subject
+    let mut releases = turn.app().live().iter().rev().filter(|own| own.number <= turn.release.number);
+    let joint = releases.find_map(|own| {
+        let due = as_of(other, own.commit).filter(|due| dependency.until_current || due.commit == own.commit)?;
+        Some((own.number, due))
+    });
+    let Some((number, due)) = joint else { return unserved(turn, dependency, (other, None), &subject) };
+    // A cluster that has its own part of that commit has waited for the other part already.
+    let served = &subject & turn.deployments().at_least(number);
+    unserved(turn, dependency, (other, None), &served)
+        | unserved(turn, dependency, (other, Some(due)), &(subject - served))
 }
 
-fn ready(turn: Turn<'_>, dependency: &Dependency, other: &Application, among: &Clusters) -> Clusters {
-    let working = among & other.deployments.with_verdict(Verdict::Passing);
-    match as_of(other, turn.release.commit) {
-        Some(due) if dependency.until_current || due.commit == turn.release.commit => {
-            other.releases.since(due.number).iter().map(|release| other.running(release.content, &working)).union()
+/// Those of the clusters for which the other application does not work, or lacks the release that is due.
+fn unserved(
+    turn: Turn<'_>,
+    dependency: &Dependency,
+    (other, due): (&Application, Option<&Release>),
+    subject: &Clusters,
+) -> Clusters {
+    let theirs = other.deployments.stage.select(|stage| dependency.stage.is_none_or(|named| named == *stage));
+    if dependency.sites.is_none() {
+        let ready = ready(other, due, &places::within(&theirs, &places::clusters_of(subject)));
+        return subject - places::within(subject, &places::clusters_of(&ready));
+    }
+    let sites = turn.scene.hub.labels.groups(dependency.sites.as_ref()).filter(|site| !site.is_disjoint(subject));
+    let needed = sites.clone().union() & turn.scene.sites(Site::Managed) & theirs;
+    let behind = &needed - ready(other, due, &needed);
+    sites.filter(|site| !site.is_disjoint(&behind)).union() & subject
+}
+
+fn ready(app: &Application, due: Option<&Release>, among: &Clusters) -> Clusters {
+    let working = among & app.deployments.with_verdict(Verdict::Passing);
+    match due {
+        Some(due) => {
+            app.releases.since(due.number).iter().map(|release| app.running(release.content, &working)).union()
         }
-        _ => working,
+        None => working,
     }
 }
 

@@ -3,7 +3,7 @@
 //! A cluster with such a change gets the longest soak and the metric gates of the earlier waves.
 
 use super::turn::Turn;
-use crate::facts::{Application, Cluster, Clusters, Metrics, Secs, Stopwatch, Union, Verdict};
+use crate::facts::{Application, Cluster, Clusters, Flag, Metrics, Secs, Stopwatch, Union, Verdict};
 
 /// Those of the clusters that have run the release for the soak. An empty cluster needs no trial to stay empty.
 pub(crate) fn done(turn: Turn<'_>, among: &Clusters) -> Clusters {
@@ -36,10 +36,11 @@ pub(crate) fn soaked(turn: Turn<'_>, among: Clusters) -> Clusters {
     let own = turn.deployments();
     let gated = gated(turn, among.clone());
     let ungated = among - &gated;
-    soaked_by(turn, &own.measured, gated) | soaked_by(turn, &own.soak, ungated)
+    soaked_by(turn, &own.measured, gated - own.with_flag(Flag::MeasuredEarly)) | soaked_by(turn, &own.soak, ungated)
 }
 
-fn soaked_by(turn: Turn<'_>, watch: &Stopwatch, among: Clusters) -> Clusters {
+/// Those of the clusters whose count has reached the wave's soak.
+pub(crate) fn soaked_by(turn: Turn<'_>, watch: &Stopwatch, among: Clusters) -> Clusters {
     let policy = &turn.release.declaration;
     let soaked = watch.reached(policy.soak_secs(turn.index), turn.scene.moment.now, among);
     let young = &soaked - watch.reached(inherited_secs(turn), turn.scene.moment.now, soaked.clone());

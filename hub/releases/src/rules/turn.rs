@@ -10,7 +10,7 @@ use crate::facts::{
 use crate::obstacles::{Direction, Obstacle, Obstacles};
 use crate::policy::{Offline, OnFailure, Stage, Wave};
 
-/// What a decision needs beside the stored facts.
+/// The input of a decision, beside the stored facts.
 #[derive(Clone, Copy)]
 pub struct Moment<'a> {
     pub now: Secs,

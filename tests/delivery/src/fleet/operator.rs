@@ -86,7 +86,7 @@ impl Fleet {
             Metrics::Good => GateVerdict::Passed,
             Metrics::Bad => GateVerdict::Failed("too many errors".into()),
         };
-        for wave in self.log.state().gated_waves() {
+        for wave in self.log.state().gated_waves(self.elapsed_secs) {
             self.log.write(|delivery, _| delivery.report_metrics(&wave.id, &verdict));
         }
         self.run(0)

@@ -58,6 +58,9 @@ impl App {
         self.stops.retain(|stop| stop.stage != stage || stop.release != number);
         self.lift_stops(stage, number);
         let release = &mut self.releases[number];
+        if release.stages[stage].standing == Standing::RolledBack {
+            release.marks_mut(stage).for_each(|mark| mark.approvals = 0);
+        }
         if !release.is_open(stage) {
             release.stages[stage].standing = Standing::Open;
             // They stay begun, so that the releases which this one has overtaken do not return.

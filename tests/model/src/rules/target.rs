@@ -202,14 +202,17 @@ impl Turn<'_> {
         starting.any(|app| self.wave().reverts_at_site || reverts(app)) && self.hub.follows(Rule::OneUnconfirmed)
     }
 
-    /// A dependency must work, and have its change of the same commit. `until: current` adds its earlier changes.
+    /// A dependency must work, and have its part of each commit that changed both. `until: current` adds its other changes.
     fn awaits(self, dependency: &Dependency, cluster: Cluster) -> bool {
         let labels = &self.hub.head.labels;
         let Some(other) = self.hub.apps.iter().find(|app| app.declaration.name == dependency.name) else {
             return false;
         };
-        let due = self.hub.as_of(other, self.release.commit);
-        let due = due.filter(|release| dependency.until_current || release.commit == self.release.commit);
+        let is_new =
+            |own: &&Release| own.number <= self.release.number && Some(own.number) > self.deployment(cluster).release();
+        let due = self.app.live().rev().filter(is_new).find_map(|own| {
+            self.hub.as_of(other, own.commit).filter(|due| dependency.until_current || due.commit == own.commit)
+        });
         let is_behind = |place: Cluster| {
             let deployment = &other.deployments[place];
             let lacks = |number: usize| {

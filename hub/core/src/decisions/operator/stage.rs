@@ -80,6 +80,7 @@ impl<'a> Stage<'a> {
             Standing::Aborted => "was aborted",
             Standing::RolledBack => "was rolled back",
         };
+        self.check_proven(release)?;
         let unpin =
             self.delivery.pin(name).map(|_| format!(" and run `drover rollback {name} --unpin`")).unwrap_or_default();
         Err(self.invalid(format_args!(

@@ -99,6 +99,9 @@ impl Stage<'_> {
                         return Err(self.invalid("this cluster has neither failed nor been skipped"));
                     }
                     (None, Standing::Aborted | Standing::RolledBack) => results::retried_after_abort(name),
+                    (None, _) if self.delivery.manual_stop(name).is_some() => {
+                        results::retried_with_newer(name, commit())
+                    }
                     _ if !retried.is_empty() => {
                         results::clusters_retried(name, counted(places::clusters_of(&retried).len(), "cluster"))
                     }

@@ -20,7 +20,7 @@ impl Contents {
         copy
     }
 
-    /// What a content gives the clusters in `scope`.
+    /// The cells that a content gives the clusters in `scope`.
     pub(crate) fn extract(&self, id: ContentId, scope: &Clusters) -> Cells {
         let mut parts: BTreeMap<Holders, Shared> = BTreeMap::new();
         let cells = self.cells(id).iter().filter(|(_, holders)| self.sets.overlaps(**holders, scope));
