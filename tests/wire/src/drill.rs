@@ -74,7 +74,11 @@ impl Drill {
             status["sources"][0]["commit"] == *head && status["recovery"]["unreported_clusters"] == 0
         })?;
         fleet.drover(&["hub", "resume"])?;
-        fleet.drover(&["rollout", "resume", "web"]).map(drop)
+        // Up to 0.5.0, a restored hub held no cluster after that.
+        if fleet.drover(&["--version"])?.contains(env!("CARGO_PKG_VERSION")) {
+            fleet.drover(&["rollout", "resume", "web"])?;
+        }
+        Ok(())
     }
 
     pub fn wait_for_three_voters(&self) -> Result<()> {

@@ -19,7 +19,11 @@ pub(super) fn record(delivery: &mut Delivery, stage: &Stage<'_>) {
     for (position, record) in records.iter().enumerate() {
         let is_current = position + 1 == records.len() && old.own.rollout.is_some();
         let release = release_of(stage, record, is_current);
-        let waves = Vec::from_iter(record.waves.iter().map(|one| wave(delivery, stage, release, one)));
+        let mut waves = Vec::from_iter(record.waves.iter().map(|one| wave(delivery, stage, release, one)));
+        // The old record counts the updated clusters only for the whole rollout.
+        if let Some(first) = waves.first_mut() {
+            first.moved = record.moved;
+        }
         let from =
             records[..position].iter().rfind(|one| !one.is_rollback).and_then(|one| release_of(stage, one, false));
         let rollout = Rollout {
