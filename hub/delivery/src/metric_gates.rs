@@ -13,6 +13,8 @@ use crate::facts::{Delivery, wave_of};
 pub struct GatedWave {
     /// The full name of the stage's first bundle.
     pub bundle: String,
+    /// The full names of all its bundles that those clusters run.
+    pub members: Vec<String>,
     pub commit: String,
     pub group: String,
     /// A cluster from which the release only removes bundles has nothing to measure.
@@ -72,14 +74,17 @@ impl Delivery {
             }
         }
         let stage = policy.waves[index].stage;
-        let running = self.members(app).filter(|(_, bundle)| bundle.spec.stage() == stage);
+        let clusters = places::clusters_of(&own);
+        let running = self.members(app).map(|(_, bundle)| bundle).filter(|bundle| bundle.spec.stage() == stage);
+        let running = Vec::from_iter(running.filter(|bundle| !bundle.assigned().is_disjoint(&clusters)));
         let versions =
             self.app(app).deployments.runs.split(&own).map(|(version, own)| (*version, own.into())).collect();
         Some(GatedWave {
             bundle: notes.of_stage(stage)?.name.clone(),
+            members: running.iter().map(|bundle| bundle.spec.name.clone()).collect(),
             commit: notes.commit.clone(),
             group: notes.waves[index].group.clone(),
-            clusters: places::clusters_of(&own) & running.map(|(_, bundle)| bundle.assigned()).union(),
+            clusters: clusters & running.iter().map(|bundle| bundle.assigned()).union(),
             gates,
             id: MeasuredWave { app, release: number, wave: index, versions, soaking: soaking.into() },
         })

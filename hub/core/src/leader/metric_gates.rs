@@ -20,6 +20,8 @@ use crate::state::stored_text::{GATE_ERROR, GATE_SERIES};
 /// The pause before a check that is early, because further clusters have been updated or have ended their soak.
 const EARLY_CHECK_MILLIS: u64 = 2_000;
 
+const BUNDLE: &str = "${bundle}";
+
 /// One measurement of all gates of a wave.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
@@ -90,27 +92,30 @@ fn key(wave: &MeasuredWave) -> Key {
     (wave.app, wave.release, wave.wave)
 }
 
-/// Empty if there is no cluster to measure, as when the wave only removes the bundle.
+/// A query with `${bundle}` is asked for each bundle of the application. Empty if there is no cluster to measure, as
+/// when the wave only removes the bundle.
 fn filled_gates(fleet: &Fleet, wave: &GatedWave) -> Vec<(PrometheusSpec, MetricGate)> {
     // Cluster names are DNS labels, so they need no escaping.
     let names: Vec<&str> =
         wave.clusters.iter().filter_map(|number| Some(fleet.names().get(&number)?.as_str())).collect();
-    if names.is_empty() {
-        return Vec::new();
+    let clusters = format!("(?:{})", names.join("|"));
+    let mut filled = Vec::new();
+    for (server, gate) in &wave.gates {
+        let count = if gate.query.contains(BUNDLE) { wave.members.len() } else { 1 };
+        for (source, bundle) in wave.members.iter().take(count).filter_map(|name| name.split_once('/')) {
+            let values = [
+                ("${clusters}", &*clusters),
+                (BUNDLE, bundle),
+                ("${source}", source),
+                ("${commit}", &wave.commit),
+                ("${group}", &wave.group),
+            ];
+            let query = values.iter().fold(gate.query.clone(), |query, (name, value)| query.replace(name, value));
+            let name = if count > 1 { format!("{} of {bundle}", gate.name) } else { gate.name.clone() };
+            filled.push((server.clone(), MetricGate { name, query, ..gate.clone() }));
+        }
     }
-    let (source, bundle) = wave.bundle.split_once('/').unwrap_or_default();
-    let values = [
-        ("${clusters}", &*format!("(?:{})", names.join("|"))),
-        ("${bundle}", bundle),
-        ("${source}", source),
-        ("${commit}", &wave.commit),
-        ("${group}", &wave.group),
-    ];
-    let fill = |(server, gate): &(PrometheusSpec, MetricGate)| {
-        let query = values.iter().fold(gate.query.clone(), |query, (name, value)| query.replace(name, value));
-        (server.clone(), MetricGate { query, ..gate.clone() })
-    };
-    wave.gates.iter().map(fill).collect()
+    filled
 }
 
 /// A failure outweighs missing data.
