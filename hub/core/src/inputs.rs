@@ -101,7 +101,8 @@ impl PlannerInputs {
         }
         now.connected -= disconnected;
         now.online = awaited | &now.connected;
-        now.now_secs = self.now_millis.max(fleet.clock_millis()) / 1_000;
+        let millis = self.now_millis.max(fleet.clock_millis());
+        (now.now_secs, now.is_within_second) = (millis / 1_000, !millis.is_multiple_of(1_000));
         now.unix_millis = self.minute.map(|minute| minute * 60_000);
         now.in_window = self.gates().clusters.open.clone();
         now

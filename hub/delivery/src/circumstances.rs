@@ -13,6 +13,8 @@ use proto_model::suspend::CLUSTER;
 pub struct Circumstances {
     /// Fleet time, which stops while the hub cannot judge anything.
     pub now_secs: Secs,
+    /// Whether `now_secs` is rounded down.
+    pub is_within_second: bool,
     /// `None` while the replicas' clocks disagree, which closes all windows.
     pub unix_millis: Option<u64>,
     pub guard_window: GuardWindow,

@@ -248,8 +248,8 @@ impl ProposalQueue {
         }
         let mut circumstances = self.inputs.circumstances(draft.fleet());
         let now = circumstances.clone();
-        // Neither of these allows a move by itself.
-        (circumstances.now_secs, circumstances.generations) = Default::default();
+        // None of these allows a move by itself.
+        (circumstances.now_secs, circumstances.is_within_second, circumstances.generations) = Default::default();
         let mut is_at_rest = !draft.has_decided() && rest.is_some_and(|rest| rest.circumstances == circumstances);
         let reported = draft.delivery().clone();
         if self.inputs.is_hub_outdated {

@@ -11,6 +11,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::bundle::{Bundle, BundleId, Spec};
+use super::entries::Status;
 use super::record::{Notes, Record};
 
 /// All bundles of a hub.
@@ -62,6 +63,16 @@ impl Delivery {
     pub fn names_in(&self, cluster: hub_releases::facts::Cluster) -> impl Iterator<Item = &str> {
         let all = self.bundles.values().flat_map(|bundle| &bundle.entries);
         all.filter(move |(_, entries)| entries.generations.contains_key(&cluster)).map(|(name, _)| name.as_str())
+    }
+
+    /// A dependent of the bundle that the cluster is still removing. Its finalizers may need the bundle.
+    #[must_use]
+    pub fn departing_dependent(&self, id: BundleId, cluster: hub_releases::facts::Cluster) -> Option<&Bundle> {
+        self.bundles.values().map(Arc::as_ref).find(|other| {
+            let mut local = other.spec.depends_on.iter().filter(|own| own.same_label.is_none());
+            other.entries.values().any(|entries| entries.has(cluster, Status::Removing))
+                && local.any(|own| self.names.get(&own.bundle) == Some(&id))
+        })
     }
 
     /// The bundles of an application, in all its stages.

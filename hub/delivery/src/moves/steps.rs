@@ -297,7 +297,7 @@ impl Scene<'_> {
     fn doubt(self, step: &Step) -> Option<Doubt> {
         let spec = &self.delivery.bundles[&step.bundle].spec;
         let gap = self.delivery.sources.get(spec.source()).and_then(|source| source.gap.as_ref());
-        if gap.is_some_and(|gap| gap.clusters.contains(step.cluster) && gap.only.as_ref() != Some(&spec.name)) {
+        if gap.is_some_and(|gap| gap.clusters.contains(step.cluster)) {
             return Some(Doubt::Unrendered);
         }
         let mut others = self
@@ -328,8 +328,8 @@ impl Scene<'_> {
             self.library.variant(&pair.variant)
         });
         let names_it = |name: &String| self.delivery.names.get(name) == Some(&step.bundle);
-        awaited > 0
-            || keeps_for_others
-            || !is_succeeded && others.any(|other| other.meta.depends_on.iter().any(|own| names_it(&own.bundle)))
+        let is_needed = others.any(|other| other.meta.depends_on.iter().any(|own| names_it(&own.bundle)))
+            || self.delivery.departing_dependent(step.bundle, step.cluster).is_some();
+        awaited > 0 || keeps_for_others || !is_succeeded && is_needed
     }
 }

@@ -2,7 +2,7 @@
 
 mod obstacles;
 
-use hub_releases::facts::{Application, Clusters, Secs, Site, Union, places};
+use hub_releases::facts::{Application, Clusters, Count, Secs, Site, Union, places};
 use hub_releases::{Hub, Moment};
 pub(crate) use obstacles::Answers;
 
@@ -34,6 +34,9 @@ impl Delivery {
             Backfill { bundle, commit: notes.commit.clone(), clusters, id, release: (app, number) }
         });
         let backfills = backfills.collect();
+        if now.is_within_second {
+            self.round_up_new_soaks(&mut rules, now.now_secs);
+        }
         self.follow(rules);
         let before = self.clone();
         let changed = self.rules.applications.ids().into_iter().map(|app| self.assign(library, now, app)).union();
@@ -60,6 +63,17 @@ impl Delivery {
             self.judge(app, now)
         });
         deadlines.min()
+    }
+
+    /// A soak that starts within a second counts from the next one, so that it is never too short.
+    fn round_up_new_soaks(&self, next: &mut Hub, now: Secs) {
+        for app in next.applications.iter_mut() {
+            let (before, after) = (&self.app(app.id).deployments, &mut app.deployments);
+            for (old, new) in [(&before.soak, &mut after.soak), (&before.measured, &mut after.measured)] {
+                let started = new.get(&Count::Running(now)) - old.get(&Count::Running(now));
+                new.assign(Count::Running(now + 1), &started);
+            }
+        }
     }
 
     /// Takes the next state of the rules. The places that run another version there need new entries.

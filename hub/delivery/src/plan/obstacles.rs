@@ -58,13 +58,17 @@ impl<'a> Answers<'a> {
         unknown
     }
 
+    /// A cluster is asked for the last time once its window is open. Until then, the window holds it.
     fn pulling(&self, app: &Application, to: (Direction, Version), among: &Clusters) -> (Clusters, Clusters) {
-        match to {
-            (Direction::Forward, Version { release: Some(number), .. }) => {
-                self.scene.delivery.pulling(app, &app.releases[number], among)
+        let (Direction::Forward, Version { release: Some(number), .. }) = to else { return Default::default() };
+        let (delivery, release) = (self.scene.delivery, &*app.releases[number]);
+        let (mut lacking, late) = delivery.pulling(app, release, among);
+        if !lacking.is_empty() {
+            for (index, own) in hub_releases::waves_of(&delivery.rules, app, number, lacking.clone()) {
+                lacking -= self.outside_window(app, (release, index), &own);
             }
-            _ => Default::default(),
         }
+        (lacking, late)
     }
 
     fn refused(&self, app: &Application, (direction, version): (Direction, Version), among: &Clusters) -> Clusters {

@@ -121,7 +121,7 @@ impl SpokeCaller {
     }
 }
 
-/// The full name of a bundle that the cluster runs or is removing. The source may be omitted if the rest is unique.
+/// The full name of a bundle that the cluster runs, is removing or has as a stray. The source may be omitted if the rest is unique.
 pub(crate) fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Result<String, Status> {
     let Some(known) = fleet.clusters().get(cluster) else {
         return Err(Status::not_found(format!(
@@ -131,8 +131,8 @@ pub(crate) fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Resul
     // After a rename, a cluster has the former name until its next update.
     let is_named = |full: &str| full == name || full.split_once('/').is_some_and(|(_, short)| short == name);
     let mut matches = fleet.delivery().bundles.values().filter_map(|bundle| {
-        let sent = || bundle.entries.iter().find(|(_, entries)| entries.is_sent_to(known.number));
-        bundle.running(known.number).or_else(sent).filter(|(own, _)| is_named(own) || is_named(&bundle.spec.name))
+        let other = || bundle.entries.iter().find(|(_, entries)| entries.generations.contains_key(&known.number));
+        bundle.running(known.number).or_else(other).filter(|(own, _)| is_named(own) || is_named(&bundle.spec.name))
     });
     match (matches.next(), matches.next()) {
         (Some((only, _)), None) => Ok(only.clone()),

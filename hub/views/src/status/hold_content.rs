@@ -109,7 +109,9 @@ pub(super) fn of_order(context: &Context<'_>, target: &ClusterBundle<'_>) -> Opt
     if target.bundle.wanted.get(number).is_some() {
         let dependencies = target.bundle.spec.depends_on.iter().filter_map(|own| delivery.named(&own.bundle));
         let mut siblings = dependencies.filter(|other| other.spec.home == target.bundle.spec.home);
-        let first = siblings.find(|other| other.unassigned.get(&()).contains(number) || !is_working(other, number));
+        let first = siblings.find(|other| {
+            other.unassigned.get(&()).contains(number) || other.with_status(Status::Fresh).contains(number)
+        });
         return first.map(|other| waits_for_update(target, other));
     }
     let library = context.library();
@@ -128,7 +130,10 @@ pub(super) fn of_order(context: &Context<'_>, target: &ClusterBundle<'_>) -> Opt
     let dependent = others().find(|other| {
         let loaded = other.released(number).and_then(|pair| library.variant(&pair.variant));
         loaded.is_some_and(|loaded| loaded.meta.depends_on.iter().any(|dependency| dependency.bundle == target.name))
-    })?;
+    });
+    let dependent = dependent
+        .map(|other| &**other)
+        .or_else(|| delivery.departing_dependent(*delivery.names.get(target.name)?, number))?;
     let name = &dependent.spec.name;
     let cause =
         format!("waiting for bundle {name}, which depends on this one, to be removed first or to drop its dependsOn");

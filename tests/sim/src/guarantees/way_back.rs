@@ -10,7 +10,10 @@ pub(super) fn goes_back_only_when_asked(past: &Past, delivery: &Delivery) -> Ver
     let Some(previous) = delivery.previous.filter(|_| !delivery.may_be_return) else { return Ok(()) };
     let left = past.commits_of(&previous).next().map(|push| push.number);
     let is_older = past.commits_of(delivery).all(|push| Some(push.number) < left);
-    if is_older && !past.was(Condition::Relabelled(delivery.cluster), previous.from) {
+    // In its new stage, it first has the same content under that stage's name.
+    let runs = past.runs_in(delivery.cluster, delivery.bundle.app).filter(|run| run.from <= previous.from).rev();
+    let since = runs.take_while(|run| run.revision == previous.revision).last().map_or(previous.from, |run| run.from);
+    if is_older && !past.was(Condition::Relabelled(delivery.cluster), since) {
         return Err(format!("{delivery}, which is older than what it ran, without a rollback"));
     }
     Ok(())

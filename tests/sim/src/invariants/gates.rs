@@ -85,14 +85,18 @@ fn members(fleet: &Fleet, app: &Application, release: &Release, index: usize) ->
     (all, updated)
 }
 
-fn check_slots(update: &Update<'_>, fleet: &Fleet) -> Result<(), String> {
+/// A cluster that had been working can start again after the decision, as when its removal was postponed.
+fn check_slots(update: &Update<'_>, before: &Fleet, fleet: &Fleet) -> Result<(), String> {
     let (all, updated) = members(fleet, update.app, update.release, update.index);
     let limit = match update.wave().max_concurrent {
         None => return Ok(()),
         Some(Amount::Count(count)) => count,
         Some(Amount::Percent(percent)) => all.len() * percent / 100,
     };
-    let starting = updated & update.app.deployments.verdict.get(&Verdict::Starting);
+    let mut starting = updated & update.app.deployments.verdict.get(&Verdict::Starting);
+    if let Some(earlier) = before.delivery().rules.applications.find(update.app.id) {
+        starting -= earlier.deployments.verdict.get(&Verdict::Passing) - &update.places;
+    }
     if starting.len() > limit.max(1) {
         return Err(format!("{update}, so that {starting:?} update at once; the limit is {limit}"));
     }
@@ -150,7 +154,7 @@ impl Invariant for Gates {
             Occurrence::Applied { before, after, .. } => {
                 for update in updates(before, after) {
                     check_clearance(&update, before).map_err(|reason| format!("{update} {reason}"))?;
-                    check_slots(&update, after)?;
+                    check_slots(&update, before, after)?;
                     let closed =
                         outside_window(&update, after, &maintenance(after, context.catalog), context.now_millis);
                     if !closed.is_empty() {

@@ -46,7 +46,8 @@ impl Default for Inputs {
 
 impl Inputs {
     pub(super) fn of(context: &Context<'_>) -> Self {
-        let circumstances = Circumstances { now_secs: 0, generations: OrdMap::new(), ..context.now.clone() };
+        let circumstances =
+            Circumstances { now_secs: 0, is_within_second: false, generations: OrdMap::new(), ..context.now.clone() };
         Self { fleet: context.fleet.clone(), sample: context.inputs.clone(), circumstances }
     }
 }
