@@ -99,6 +99,16 @@ impl Site {
         Ok(output_text)
     }
 
+    /// Waits for the commit, and starts its release if that waits for an earlier one.
+    pub fn supersede(&self, bundle: &str, commit: &str) -> Result<()> {
+        self.fleet.wait("the hub has the commit", |status| status["sources"][0]["commit"] == commit)?;
+        let rollout = || self.fleet.drover(&["rollout", "describe", bundle, "-o", "json"]).unwrap_or_default();
+        if serde_json::from_str::<Json>(&rollout()).is_ok_and(|rollout| rollout["has_queued"] == true) {
+            self.fleet.drover(&["rollout", "supersede", bundle])?;
+        }
+        Ok(())
+    }
+
     /// Waits until the hub reports this sync state for the bundle.
     pub fn wait_sync(&self, bundle: &str, sync: &str) -> Result<Json> {
         let status = self.fleet.wait(&format!("{bundle} is {sync}"), |status| {

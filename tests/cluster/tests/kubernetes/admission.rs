@@ -120,7 +120,7 @@ fn denied_rename_names_the_policys_reason_and_each_remedy(site: &Site) -> Result
     site.settle("prune it first")?;
     site.write("front/ingress.yaml", &ingress("name: storefront"))?;
     site.fleet.repo.commit("rename it again")?;
-    site.wait_explained("main/front", &["`drover rollout retry main/front`"])?;
+    site.wait_explained("main/front", &["`drover rollout retry main/front"])?;
     site.fleet.drover(&["rollout", "retry", "front"])?;
     site.wait_object("the old Ingress is deleted", ("ingress", "web", "front"), |found| found.is_none())?;
     site.wait_object("the new Ingress is created", ("ingress", "storefront", "front"), |found| found.is_some())

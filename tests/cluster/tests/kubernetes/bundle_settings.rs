@@ -15,7 +15,7 @@ fn bundle_settings_take_effect_in_the_cluster() -> Result<()> {
     let site = Site::joined(Options::bare("declared"))?;
     a_renamed_bundle_keeps_its_objects(&site)?;
     transfer_waits_for_pinned_new_owner(&site)?;
-    rollback_of_new_owner_returns_transferred_object(&site)?;
+    rollback_of_new_owner_leaves_transferred_object(&site)?;
     transfer_waits_for_new_owner_with_defect(&site)?;
     an_object_has_one_owner(&site)?;
     adoption_follows_the_adopt_setting(&site)?;
@@ -81,10 +81,11 @@ fn transfer_waits_for_pinned_new_owner(site: &Site) -> Result<()> {
     site.fleet.drover(&["rollback", "heir", "--reason", "meant"])?;
     let before = live(site, "giver")?;
     site.fleet.repo.git(&["mv", "giver/all.yaml", "heir/all.yaml"])?;
-    // A move alone would leave the release that was rolled back withdrawn.
+
     site.write("heir/own.yaml", &config_map("heir", "fixed"))?;
     let commit = site.fleet.repo.commit("move an object to another bundle")?;
-    site.wait_explained("main/giver", &["drover rollback main/heir --unpin"])?;
+    site.wait_explained("main/giver", &["ConfigMap giver/config", "stays until another bundle adopts it"])?;
+    site.wait_explained("main/heir", &["drover rollback main/heir --unpin"])?;
     site.fleet.drover(&["rollback", "heir", "--unpin", "--reason", "meant"])?;
     site.fleet.wait_settled(&commit)?;
     let after = live(site, "giver")?;
@@ -92,18 +93,22 @@ fn transfer_waits_for_pinned_new_owner(site: &Site) -> Result<()> {
     ensure_no_manager(&after, "drover/main/giver")
 }
 
-fn rollback_of_new_owner_returns_transferred_object(site: &Site) -> Result<()> {
+fn rollback_of_new_owner_leaves_transferred_object(site: &Site) -> Result<()> {
     let before = live(site, "giver")?;
     site.fleet.drover(&["rollback", "heir", "--reason", "meant"])?;
+    site.wait_object("the rollback", ("configmap", "heir", "giver"), |found| {
+        found.is_some_and(|item| item["data"]["key"] == "1")
+    })?;
+    let after = live(site, "giver")?;
+    ensure!(after["metadata"]["uid"] == before["metadata"]["uid"], "the rollback deleted the object");
+    ensure_no_manager(&after, "drover/main/giver")?;
+
+    site.fleet.repo.git(&["mv", "heir/all.yaml", "giver/all.yaml"])?;
+    site.write("heir/own.yaml", &config_map("heir", "3"))?;
+    let commit = site.fleet.repo.commit("move the object back")?;
     fleet::wait_for("the original bundle to own the object", || {
         Ok(ensure_no_manager(&live(site, "giver")?, "drover/main/heir").is_ok())
     })?;
-    site.wait_explained("main/giver", &["follows the rollback of main/heir"])?;
-    ensure!(live(site, "giver")?["metadata"]["uid"] == before["metadata"]["uid"], "the rollback deleted the object");
-    site.fleet.repo.git(&["mv", "heir/all.yaml", "giver/all.yaml"])?;
-    // Change the bundle, because content that was rolled back is not rolled out again.
-    site.write("heir/own.yaml", &config_map("heir", "3"))?;
-    let commit = site.fleet.repo.commit("move the object back")?;
     site.fleet.drover(&["rollback", "heir", "--unpin", "--reason", "meant"])?;
     site.fleet.wait_settled(&commit)?;
     ensure!(live(site, "giver")?["metadata"]["uid"] == before["metadata"]["uid"], "the object was recreated");

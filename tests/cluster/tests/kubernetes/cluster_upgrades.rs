@@ -116,7 +116,6 @@ fn a_late_canary_takes_each_step_across_a_reboot_and_holds_the_next_wave() -> Re
     report(&site, &last, "True")?;
     fleet::wait_for("the next wave", || store_has_started(&site))?;
 
-    site.fleet.drover(&["rollout", "abort", "k3s"])?;
     site.write("k3s/plan.yaml", &plan(&second))?;
     site.fleet.repo.commit("go back")?;
     site.wait_explained("k3s", &[&format!("refusing the downgrade from {last} to {second}")])?;

@@ -127,7 +127,7 @@ fn bad_values_hold_one_cluster(site: &Site) -> Result<()> {
     site.fleet.wait("edge gets the release", |status| {
         fleet::bundle(status, "edge", "main/app").is_some_and(|one| one["commit"] == *commit && one["objects"] == 3)
     })?;
-    site.wait_explained("old", &["main/app lacks a value from this cluster"])?;
+    site.wait_explained("old", &["main/app has no content for this cluster yet"])?;
     ensure!(site.object("configmap", "more", "default")? == before);
     ensure!(site.object("configmap", "role", "default")?["data"]["key"] == ROLE);
     ensure!(site.object("configmap", "network", "default")?["data"] == json!({"key": "net"}));

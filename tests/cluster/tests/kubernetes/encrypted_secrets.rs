@@ -99,6 +99,9 @@ impl Shop {
     fn push(&self) -> Result<String> {
         let commit = self.site.fleet.repo.commit("change")?;
         self.gitea.git(self.repo(), &["push", "-q", &self.gitea.https("fleet"), "main"])?;
+        if self.repo().join("app").exists() {
+            self.site.supersede("app", &commit)?;
+        }
         Ok(commit)
     }
 

@@ -68,10 +68,17 @@ fn start(key: &AgeKey) -> Result<Site> {
     Ok(site)
 }
 
+/// This cluster runs no Pods, so every release is still starting when the next one arrives.
+fn push(site: &Site) -> Result<String> {
+    let commit = site.fleet.repo.commit("new values")?;
+    site.supersede("web", &commit)?;
+    Ok(commit)
+}
+
 /// Commits the values, and returns the pod template once the spoke has applied them.
 fn deploy(site: &Site, values: &str, key: &AgeKey) -> Result<Json> {
     site.write("web/secrets.yaml", &sops::encrypt("secrets.yaml", values, &key.recipient, &[])?)?;
-    let commit = site.fleet.repo.commit("new values")?;
+    let commit = push(site)?;
     site.fleet.wait("the values are applied", |status| {
         let web = fleet::bundle(status, "first", "main/web");
         web.is_some_and(|web| web["commit"] == commit && web["sync"] == "Applied" && web["hold"].is_null())
@@ -104,7 +111,7 @@ fn changed_values_restart_pods_and_stay_out_of_diffs_and_errors() -> Result<()> 
     fleet::wait_for("the policy to take effect", || Ok(site.kubectl(&probe).is_err()))?;
     let revoked = "password: hunter-two\ntoken: hunter-revoked\n";
     site.write("web/secrets.yaml", &sops::encrypt("secrets.yaml", revoked, &key.recipient, &[])?)?;
-    site.fleet.repo.commit("a token that the cluster refuses")?;
+    push(&site)?;
     shown += &site.wait_explained("web", &["the address *** is refused"])?;
     shown += &site.kubectl(&["get", "events", "--all-namespaces", "-o", "json"])?;
     shown += &(site.fleet.drover(&["get", "events"])? + &site.fleet.hub_log() + &site.fleet.spoke_log("first"));

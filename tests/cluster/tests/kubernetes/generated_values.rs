@@ -65,7 +65,7 @@ fn generated_values_differ_between_clusters_and_survive_commits_and_restarts() -
     site.write("db/values.yaml", "host: one\nunused: true\n")?;
     site.settle("a second cluster")?;
     ensure!(variant(&site, "first")? == installed, "an unrelated change altered the generated values");
-    // The first cluster is settled as soon as the commit is published. The second is assigned in a later entry.
+    site.fleet.join_all(&["second"])?;
     let second =
         fleet::wait_for_value("the second cluster's assignment", || variant(&site, "second"), Json::is_string)?;
     ensure!(second != installed, "both clusters have the same generated values");

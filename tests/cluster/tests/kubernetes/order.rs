@@ -237,22 +237,21 @@ fn ensure_values(site: &Site, expected: [&str; 3]) -> Result<()> {
 
 fn a_bundle_waits_for_another(site: &Site) -> Result<()> {
     let waits = |until: &str| {
-        let message = format!("waits for bundle main/base to be {}", until.replace("current", "up to date"));
-        site.wait_explained(&format!("main/{until}"), &[&message]).map(drop)
+        site.wait_explained(&format!("main/{until}"), &["(dependency): waiting for bundle main/base"]).map(drop)
     };
     cordon(site)?;
     base(site, 1)?;
     dependants(site, "1")?;
     let commit = site.fleet.repo.commit("base is not Healthy yet")?;
     ["installed", "healthy", "current"].into_iter().try_for_each(waits)?;
-    let hold = &site.wait_sync("main/healthy", "Waiting")?["hold"];
+    let hold = &site.wait_sync("main/healthy", "Pending")?["hold"];
     ensure!(hold["kind"] == "dependency" && hold["bundle"] == "main/base", "{hold}");
     ensure_values(site, ["", "", ""])?;
     uncordon(site)?;
     site.fleet.wait_settled(&commit)?;
     ensure_values(site, ["1", "1", "1"])?;
 
-    // `installed` only requires that the dependency was Healthy once.
+    // No dependant is updated beside a dependency that does not work.
     cordon(site)?;
     base(site, 2)?;
     site.fleet.repo.commit("make base unhealthy")?;
@@ -261,20 +260,18 @@ fn a_bundle_waits_for_another(site: &Site) -> Result<()> {
     })?;
     dependants(site, "2")?;
     let commit = site.fleet.repo.commit("update all dependants")?;
-    ["healthy", "current"].into_iter().try_for_each(waits)?;
-    site.wait_sync("main/installed", "Applied")?;
-    site.wait_object("the `installed` dependant is updated", ("configmap", "config", "installed"), |item| {
-        item.unwrap()["data"]["key"] == "2"
-    })?;
-    ensure_values(site, ["2", "1", "1"])?;
+    ["installed", "healthy", "current"].into_iter().try_for_each(waits)?;
+    ensure_values(site, ["1", "1", "1"])?;
     uncordon(site)?;
     site.fleet.wait_settled(&commit)?;
 
     // `base` is Healthy but not at the latest commit.
     site.spoke(&["suspend", "base", "--for", "10m", "--reason", "a test"])?;
     base(site, 3)?;
+    let held = site.fleet.repo.commit("update the suspended base")?;
+    site.fleet.wait("the hub has that commit", |status| status["sources"][0]["commit"] == *held)?;
     dependants(site, "3")?;
-    let commit = site.fleet.repo.commit("update the suspended base")?;
+    let commit = site.fleet.repo.commit("update its dependants")?;
     waits("current")?;
     site.wait_object("the `healthy` dependant is updated", ("configmap", "config", "healthy"), |item| {
         item.unwrap()["data"]["key"] == "3"

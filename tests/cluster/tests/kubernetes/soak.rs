@@ -13,7 +13,7 @@ const ROUNDING_SECS: u64 = 3;
 
 #[test]
 #[ignore = "needs an API server"]
-fn soak_pauses_while_a_workload_has_no_pod() -> Result<()> {
+fn soak_starts_again_after_a_workload_had_no_pod() -> Result<()> {
     let site = Site::joined(Options::full("soak"))?;
     let policy = format!("kind: RolloutPolicy\nmetadata: {{name: slow}}\nspec: {{waves: [{{soak: {SOAK_SECS}s}}]}}\n");
     site.write("slow.drover.yaml", &format!("apiVersion: drover.dev/v1alpha1\n{policy}"))?;
@@ -30,20 +30,15 @@ fn soak_pauses_while_a_workload_has_no_pod() -> Result<()> {
     };
     fleet::wait_for("the wave to soak for 8 seconds", || Ok(soaked_secs()? >= Some(8)))?;
 
-    let measured_at = Instant::now();
-    let before = soaked_secs()?.context("the soak stopped early")?;
     site.kubectl(&["cordon", "node-1"])?;
     site.kubectl(&["delete", "pods", "--all", "-n", "shop", "--wait=false"])?;
     fleet::wait_for("the soak to stop", || Ok(soaked_secs()?.is_none()))?;
     std::thread::sleep(Duration::from_secs(OUTAGE_SECS));
+    let repaired_at = Instant::now();
     site.kubectl(&["uncordon", "node-1"])?;
     fleet::wait_for("the soak to go on", || Ok(soaked_secs()?.is_some()))?;
     let after = soaked_secs()?.context("the soak stopped again")?;
-    let available_secs = measured_at.elapsed().as_secs() - OUTAGE_SECS;
-    ensure!(after + ROUNDING_SECS >= before, "the soak fell from {before} s to {after} s");
-    ensure!(
-        after <= before + available_secs + ROUNDING_SECS,
-        "the soak rose from {before} s to {after} s, but a Pod was available for at most {available_secs} s"
-    );
+    let available_secs = repaired_at.elapsed().as_secs();
+    ensure!(after <= available_secs + ROUNDING_SECS, "the soak is at {after} s, {available_secs} s after the repair");
     Ok(())
 }
