@@ -237,7 +237,7 @@ fn ensure_values(site: &Site, expected: [&str; 3]) -> Result<()> {
 
 fn a_bundle_waits_for_another(site: &Site) -> Result<()> {
     let waits = |until: &str| {
-        site.wait_explained(&format!("main/{until}"), &["(dependency): waiting for bundle main/base"]).map(drop)
+        site.wait_explained(&format!("main/{until}"), &["(dependency)", "for bundle main/base"]).map(drop)
     };
     cordon(site)?;
     base(site, 1)?;
