@@ -303,6 +303,7 @@ pub(crate) fn attach(cluster: &str, session: u64) -> Command {
         uid: "u".into(),
         incarnation: 0,
         backend: <_>::default(),
+        observing: false,
     }
 }
 

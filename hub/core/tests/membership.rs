@@ -77,6 +77,7 @@ fn reused_cluster_name_gets_a_new_incarnation() {
         uid: "old".into(),
         incarnation: 0,
         backend: <_>::default(),
+        observing: false,
     };
     assert!(apply(&mut fleet, late).unwrap_err().to_string().contains("was replaced"));
     assert_eq!(fleet.clusters()["edge-1"].uid, None);
@@ -106,6 +107,7 @@ fn refused_command_undoes_its_whole_entry() {
             uid: String::new(),
             incarnation: 0,
             backend: <_>::default(),
+            observing: false,
         },
     ];
     let before = fleet.clone();
@@ -162,6 +164,7 @@ fn refuses_attach_for_another_incarnation() {
         uid: "old".into(),
         incarnation,
         backend: <_>::default(),
+        observing: false,
     };
     let incarnation = hub.fleet.clusters()["a"].incarnation;
     let entry = |hub: &Hub, command| Entry { parent: hub.fleet.revision(), at_unix_millis: 0, commands: vec![command] };

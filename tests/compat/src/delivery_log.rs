@@ -100,7 +100,15 @@ impl Leader {
         for (name, backend) in [("shop", Backend::Kubernetes), ("tills", Backend::Ansible)] {
             let (cluster, uid) = (name.to_owned(), name.into());
             self.run(Command::Enrol { cluster: cluster.clone(), token: "t".into(), key: Digest::of(name.as_bytes()) })?;
-            self.run(Command::Attach { cluster, session: 1, presented: 0, uid, incarnation: 0, backend })?;
+            self.run(Command::Attach {
+                cluster,
+                session: 1,
+                presented: 0,
+                uid,
+                incarnation: 0,
+                backend,
+                observing: false,
+            })?;
         }
         Ok(())
     }

@@ -174,7 +174,6 @@ fn unsimulated_commands(fleet: Fleet) -> Result<Log> {
             apply_rules: 2,
         },
         profile(&cluster, session),
-        observing(&cluster, session),
         age_recipients(&cluster, session),
         Command::Notify(Notify::Record { version: 0, changes: notification_changes(&name, &commit) }),
         Command::Notify(Notify::Dequeue { receiver: "chat".into(), through: 1 }),
@@ -310,15 +309,6 @@ fn departure(cluster: u32, session: SessionId) -> Command {
 
     let last_seen = LastSeen { at_unix_millis: 1, version: "0.4.0".into(), acked_generation: 1 };
     Command::Departed(vec![Departure { cluster, incarnation: session.incarnation, session: session.number, last_seen }])
-}
-
-fn observing(cluster: &str, session: SessionId) -> Command {
-    Command::Observing {
-        cluster: cluster.into(),
-        incarnation: session.incarnation,
-        session: session.number,
-        observing: true,
-    }
 }
 
 fn profile(cluster: &str, session: SessionId) -> Command {

@@ -185,7 +185,15 @@ impl SimulatedFleet {
         for (name, known) in self.fleet.clusters().iter().filter(|(_, known)| known.session == 0) {
             let (cluster, uid) = (name.clone(), name.clone());
             let backend = if is_host(name) { Backend::Ansible } else { Backend::Kubernetes };
-            self.proposals.push(Command::Attach { cluster, session: 1, presented: 0, uid, incarnation: 0, backend });
+            self.proposals.push(Command::Attach {
+                cluster,
+                session: 1,
+                presented: 0,
+                uid,
+                incarnation: 0,
+                backend,
+                observing: false,
+            });
             let (cluster, incarnation) = (name.clone(), known.session_id().incarnation);
             self.proposals.push(Command::SpokeRules { cluster, incarnation, session: 1, apply_rules: u32::MAX - 1 });
         }

@@ -43,6 +43,10 @@ impl Turn<'_> {
         let number = |name: &String| before.clusters().get(name).map(|known| known.number);
         match command {
             Command::Backfill(backfill) => publish::backfill(self, backfill),
+            // The spoke's session opens with this entry, so a change of its mode cannot wait for a plan.
+            Command::Attach { cluster, observing, .. } if before.clusters()[cluster].observing != *observing => {
+                self.delivery.serve_observers(self.library, self.now);
+            }
             Command::Left { cluster }
             | Command::Operator(OperatorRequest {
                 action: OperatorAction::RemoveCluster(cluster) | OperatorAction::Leave { cluster, .. },

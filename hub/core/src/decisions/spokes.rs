@@ -6,7 +6,7 @@ use crate::sync::strays::ready_cluster;
 
 /// Ignores a command that is about something else, or is outdated.
 pub fn decide(turn: &mut Turn<'_>, command: &Command) {
-    let Turn { fleet, delivery, library, now } = turn;
+    let Turn { fleet, delivery, now, .. } = turn;
     match command {
         Command::Recount(reported) => {
             let Some(known) = fleet.clusters().get(&reported.cluster) else { return };
@@ -33,8 +33,7 @@ pub fn decide(turn: &mut Turn<'_>, command: &Command) {
                 delivery.record_stray_bundle(known.number, bundle, *objects);
             }
         }
-        // The spoke's session opens with this entry, so the change cannot wait for a plan.
-        Command::Observing { .. } => delivery.serve_observers(*library, now),
+
         Command::Prepull { updates, .. } => {
             updates.iter().for_each(|update| delivery.record_pull(&update.goal, &update.progress, update.pull));
         }

@@ -141,6 +141,9 @@ pub enum Command {
         incarnation: u64,
         #[serde(default, skip_serializing_if = "is_default")]
         backend: Backend,
+        /// The spoke runs with `--observe`. No plan may see the session without this, or it would assign real entries.
+        #[serde(default, skip_serializing_if = "is_default")]
+        observing: bool,
     },
     /// Stops serving a cluster identity until an operator replaces it.
     Quarantine {
@@ -226,13 +229,7 @@ pub enum Command {
         session: u64,
         profile: proto_model::profile::Profile,
     },
-    /// Records that a spoke has entered or left observe mode.
-    Observing {
-        cluster: String,
-        incarnation: u64,
-        session: u64,
-        observing: bool,
-    },
+
     /// Adds clusters to the goals of earlier commits.
     Backfill(Backfill),
     /// Sets the log's time back to these Unix milliseconds, after a clock was ahead.

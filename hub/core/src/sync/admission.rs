@@ -35,6 +35,7 @@ impl Admitted {
             uid: hello.cluster_uid.clone(),
             incarnation: self.session.incarnation,
             backend: hello.backend,
+            observing: hello.is_observing,
         }
     }
 }

@@ -170,7 +170,18 @@ mod tests {
     #[tokio::test]
     async fn attach_waits_for_the_next_leader_and_an_enrollment_does_not() {
         let (cluster, uid, backend) = ("a".to_owned(), "u".to_owned(), <_>::default());
-        assert!(is_retried(Command::Attach { cluster, session: 1, presented: 0, uid, incarnation: 0, backend }).await);
+        assert!(
+            is_retried(Command::Attach {
+                cluster,
+                session: 1,
+                presented: 0,
+                uid,
+                incarnation: 0,
+                backend,
+                observing: false
+            })
+            .await
+        );
         let key = proto_model::Digest::of(b"a");
         assert!(!is_retried(Command::Enrol { cluster: "a".into(), token: "t".into(), key }).await);
     }

@@ -217,14 +217,6 @@ impl<'a> SpokeStream<'a> {
             debug!(cluster, %refused, "attach refused");
             End::Refused(Refusal::Retry)
         })?;
-        // An observer must never count as connected and managed, and a former one must not be sent the head again.
-        let mode = server.log.state().fleet().mode_of_spoke(cluster, session, hello.is_observing);
-        if let Some(command) = mode {
-            server.leader.command(command).await.map_err(|refused| {
-                debug!(cluster, %refused, "cannot store the spoke's mode");
-                End::Refused(Refusal::Retry)
-            })?;
-        }
         let stream = server.registry.attach(cluster, session, &hello).ok_or(End::Refused(Refusal::Displaced))?;
         let opened = Self::open(server, cluster, peer, &hello, session, Arc::clone(&stream));
         if opened.is_err() {

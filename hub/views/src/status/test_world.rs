@@ -192,6 +192,7 @@ impl World {
                 uid: cluster.into(),
                 incarnation: known.incarnation,
                 backend: <_>::default(),
+                observing: false,
             });
         }
         let connection = Connection { connected, seen_unix_millis: self.now_millis, ..Connection::default() };

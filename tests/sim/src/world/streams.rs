@@ -194,9 +194,7 @@ impl World {
         match &mut served.state {
             Stage::Attaching(hello) => {
                 let hello = hello.clone();
-                if let Some(mode) = node.fleet.mode_of_spoke(&served.cluster, served.session, hello.is_observing) {
-                    return self.submit_command(stream, mode, true);
-                }
+
                 self.open(stream, &hello);
                 self.store_spoke_rules();
             }

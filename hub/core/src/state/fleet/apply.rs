@@ -74,9 +74,9 @@ impl Fleet {
             Command::Token(token) => self.membership_handler().add_token(token)?,
             Command::ProvisionToken(command) => self.membership_handler().add_provision_token(command)?,
             Command::Enrol { cluster, token, key } => self.membership_handler().enrol(cluster, token, *key)?,
-            Command::Attach { cluster, session, presented, uid, incarnation, backend } => {
+            Command::Attach { cluster, session, presented, uid, incarnation, backend, observing } => {
                 self.membership.check_incarnation(cluster, *incarnation)?;
-                self.membership_handler().attach(cluster, *session, *presented, uid, *backend)?;
+                self.membership_handler().attach(cluster, *session, *presented, uid, *backend, *observing)?;
             }
             Command::Quarantine { cluster, reason, incarnation } => self.quarantine(cluster, *reason, *incarnation)?,
             Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
@@ -88,9 +88,7 @@ impl Fleet {
             Command::Profile { cluster, incarnation, session, profile } => {
                 self.membership_handler().set_profile(cluster, id(incarnation, session), profile)?;
             }
-            Command::Observing { cluster, incarnation, session, observing } => {
-                self.membership_handler().set_observing(cluster, id(incarnation, session), *observing)?;
-            }
+
             Command::Left { cluster } => self.finish_cluster_removal(cluster)?,
             Command::RoleBinding { name, spec } => self.access_handler().set_role_binding(name, spec.as_ref())?,
             Command::PermitPolicies { source, policies } => {

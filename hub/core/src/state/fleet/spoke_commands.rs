@@ -73,16 +73,4 @@ impl Fleet {
             profile: Profile { facts: facts.clone(), variables: variables.cloned() },
         }))
     }
-
-    /// The command that stores the mode from a spoke's Hello; `None` if it is stored already.
-    #[must_use]
-    pub fn mode_of_spoke(&self, cluster: &str, session: SessionId, observing: bool) -> Option<Command> {
-        let known = self.clusters().get(cluster).filter(|known| known.session_id() == session)?;
-        (known.observing != observing).then(|| Command::Observing {
-            cluster: cluster.to_owned(),
-            incarnation: session.incarnation,
-            session: session.number,
-            observing,
-        })
-    }
 }

@@ -69,16 +69,6 @@ impl MembershipHandler<'_> {
         Ok(())
     }
 
-    pub(in crate::state) fn set_observing(
-        &mut self,
-        cluster: &str,
-        session: SessionId,
-        observing: bool,
-    ) -> Result<(), Refused> {
-        self.cluster_in_session(cluster, session)?.observing = observing;
-        Ok(())
-    }
-
     pub(in crate::state) fn finish_resync(&mut self, reported: &ResyncedCluster) {
         if let Some(known) = self.membership.clusters.get_mut(&reported.cluster) {
             known.resynced_in = self.header.epoch();
@@ -102,6 +92,7 @@ impl MembershipHandler<'_> {
         presented: u64,
         uid: &str,
         backend: Backend,
+        observing: bool,
     ) -> Result<(), Refused> {
         let known = self.membership.clusters.get_mut(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         // The Hello predates the replacement, so its uid and session do not belong to the new cluster.
@@ -120,6 +111,7 @@ impl MembershipHandler<'_> {
         known.expired_unix_millis = None;
         known.last_seen = None;
         known.spoke_backend = backend;
+        known.observing = observing;
         known.presented = known.presented.max(presented);
         if known.uid.is_none() {
             known.uid = Some(uid.into());
