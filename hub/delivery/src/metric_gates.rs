@@ -13,7 +13,7 @@ use crate::facts::{Delivery, wave_of};
 pub struct GatedWave {
     /// The full name of the stage's first bundle.
     pub bundle: String,
-    /// The full names of all its bundles that those clusters run.
+    /// The full names under which those clusters run its bundles. After a rename, that can be a former one.
     pub members: Vec<String>,
     pub commit: String,
     pub group: String,
@@ -77,11 +77,13 @@ impl Delivery {
         let clusters = places::clusters_of(&own);
         let running = self.members(app).map(|(_, bundle)| bundle).filter(|bundle| bundle.spec.stage() == stage);
         let running = Vec::from_iter(running.filter(|bundle| !bundle.assigned().is_disjoint(&clusters)));
+        let names = running.iter().flat_map(|bundle| &bundle.entries);
+        let names = names.filter(|(_, entries)| !entries.released.clusters().is_disjoint(&clusters));
         let versions =
             self.app(app).deployments.runs.split(&own).map(|(version, own)| (*version, own.into())).collect();
         Some(GatedWave {
             bundle: notes.of_stage(stage)?.name.clone(),
-            members: running.iter().map(|bundle| bundle.spec.name.clone()).collect(),
+            members: names.map(|(name, _)| name.clone()).collect(),
             commit: notes.commit.clone(),
             group: notes.waves[index].group.clone(),
             clusters: clusters & running.iter().map(|bundle| bundle.assigned()).union(),
