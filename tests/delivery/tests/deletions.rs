@@ -66,6 +66,16 @@ fn an_approval_does_not_cover_a_later_deletion() {
 }
 
 #[test]
+fn an_approval_does_not_cover_an_object_whose_new_owner_has_dropped_it_since() {
+    let mut fleet = web("");
+    fleet.write("web/one.yaml", yaml::volume_claim("one")).write("web/two.yaml", yaml::volume_claim("two"));
+    fleet.bundle("db", "").image("db", "1").push().settle().site("b").set_offline(true);
+    fleet.remove("web/one.yaml").rename("web/two.yaml", "db/two.yaml").push().approve_deletions("web").settle();
+    fleet.remove("db/two.yaml").push().settle().site("b").set_offline(false);
+    assert_eq!([fleet.settle().owners(CLAIM, "two"), fleet.held_deletions("web")], ["db db web", "- - one,two"]);
+}
+
+#[test]
 fn deletions_add_up_for_a_day() {
     let mut fleet = web_with_pages("");
     assert_eq!(remove_pages(&mut fleet, "abc").push().settle().values("a"), "- - -");

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_desired::removals::Limit;
 use hub_releases::Moment;
-use hub_releases::facts::{Cluster, Clusters, ContentId, Site, places};
+use hub_releases::facts::{Cluster, ContentId, Site, places};
 use hub_releases::obstacles::Direction;
 use proto_model::Digest;
 use proto_model::{Identity, Permit};
 
 use super::verbs::Refusal;
 use crate::circumstances::Circumstances;
-use crate::facts::{BundleId, Delivery, Home, Status};
+use crate::facts::{BundleId, Consent, Delivery, Home, Status};
 use crate::library::Library;
 use crate::moves::{Doubt, Scene, State, Step};
 use crate::plan::Answers;
@@ -93,7 +93,7 @@ impl Delivery {
         for HeldDeletion { cluster, objects, content, .. } in shown {
             let own = self.bundle_mut(id);
             if let Some(content) = content {
-                own.approved.add(*content, &Clusters::from([*cluster]));
+                own.approved.put(&Consent::new(*content, objects), *cluster, true);
             } else if let Some(name) = own.running(*cluster).map(|(name, _)| name.clone()) {
                 let entries = &mut own.entries[&name];
                 let mut permit = entries.permit(*cluster);

@@ -31,7 +31,7 @@ pub struct Bundle {
     /// The clusters that the rules have moved, and whose entry has yet to follow.
     pub unassigned: Column<()>,
     /// The clusters in which a person has approved the deletions on the way to a content.
-    pub approved: Column<ContentId>,
+    pub approved: Column<Consent>,
     /// By place: how far the images of a content are pulled.
     pub pulls: Column<(ContentId, Pull)>,
     /// By place: what the spoke has last said about the images of a content.
@@ -44,6 +44,21 @@ pub struct Bundle {
     pub taken_over: OrdMap<Identity, BundleId>,
     /// The variant that Git had given a cluster before it entered its stage or application. No release records that.
     pub brought: OrdMap<Cluster, Digest>,
+}
+
+/// The subject of an approval of deletions. It does not cover a move that has come to delete other objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Consent {
+    pub content: ContentId,
+    /// The digest of the objects that the person saw. `None` after a migration, which has no such list.
+    pub objects: Option<Digest>,
+}
+
+impl Consent {
+    pub(crate) fn new(content: ContentId, objects: &[Identity]) -> Self {
+        // Serializing plain data to memory cannot fail.
+        Self { content, objects: Some(Digest::of(&serde_json::to_vec(objects).unwrap_or_default())) }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

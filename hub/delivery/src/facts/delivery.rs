@@ -153,7 +153,7 @@ impl Delivery {
             let forgotten = Vec::from_iter(self.bundles[&member].goals.keys().copied().filter(|one| !is_known(one)));
             let bundle = self.bundle_mut(member);
             forgotten.iter().for_each(|content| _ = bundle.goals.remove(content));
-            bundle.approved.retain(is_known);
+            bundle.approved.retain(|consent| is_known(&consent.content));
             bundle.pulls.retain(|(content, _)| is_known(content));
         }
         let releases = &mut self.records[&id].releases;

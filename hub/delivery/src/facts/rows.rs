@@ -12,7 +12,7 @@ use imbl::ordmap::DiffItem;
 use proto_model::{Digest, Identity, Permit};
 use serde::{Deserialize, Serialize};
 
-use super::bundle::{Bundle, BundleId, Pull, Spec};
+use super::bundle::{Bundle, BundleId, Consent, Pull, Spec};
 use super::delivery::{Counters, Delivery, Source};
 use super::entries::{Entries, Status};
 use super::journal;
@@ -51,7 +51,7 @@ pub enum BundleRow {
     Goal(ContentId, Option<PairsRow>),
     Entries(String, Option<Vec<EntriesRow>>),
     Unassigned(Column<()>),
-    Approved(Column<ContentId>),
+    Approved(Column<Consent>),
     Pulls(Column<(ContentId, Pull)>),
     PullProgress(Edits<Cluster, (ContentId, proto_model::prepull::Progress)>),
     Deleted(Column<(u64, u64)>),

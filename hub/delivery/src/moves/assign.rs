@@ -73,6 +73,13 @@ impl Delivery {
             }
             None => issue(name, step.to, permit),
         }
+        // An object that the new name has not adopted yet is deleted under the former one.
+        for (former, entries) in before.entries.iter().filter(|(former, _)| *former != name) {
+            if !step.removals.objects.is_empty() && entries.has(cluster, Status::Removing) {
+                let permit = entries.permit(cluster).and(&step.removals.permit(&before.spec.guard));
+                bundle.entries[former].issue(cluster, permit, generation);
+            }
+        }
         // The kubelet may have collected the images by the time that a retry needs them again.
         if !bundle.pull_progress.is_empty() || !bundle.pulls.is_empty() {
             for place in places::of_cluster(cluster).filter(|place| before.pull_progress.contains_key(place)) {
@@ -81,15 +88,16 @@ impl Delivery {
             }
         }
         let hour = scene.now.guard_window.current;
-        if scene.is_approved(step) {
-            bundle.approved.remove(&step.version.content, &own);
+        let consent = scene.consent(step);
+        if let Some(consent) = &consent {
+            bundle.approved.put(consent, cluster, false);
         } else if step.removals.counted > 0 {
             let earlier =
                 bundle.deleted.split(&own).map(|(key, _)| *key).find(|(own, _)| *own == hour).unwrap_or((hour, 0));
             bundle.deleted.remove(&earlier, &own);
             bundle.deleted.add((hour, earlier.1 + step.removals.counted), &own);
         }
-        if step.removals.empties && !scene.is_approved(step) {
+        if step.removals.empties && consent.is_none() {
             bundle.emptied.assign(hour, &own);
         }
         for transfer in step.transfers.iter().filter(|transfer| !transfer.object.kind.is_shared()) {

@@ -11,13 +11,15 @@ use proto_model::verdict::KEPT_OBJECTS_MAX;
 
 use super::scene::Scene;
 use super::steps::{State, Step};
-use crate::facts::Bundle;
+use crate::facts::{Bundle, Consent};
 
 impl Scene<'_> {
     /// The steps count together towards the limits for emptied clusters and for the fleet.
     pub(crate) fn guard(self, app: &Application, steps: &mut [Step]) {
         let is_checked = |step: &Step| {
-            matches!(step.state, State::Free | State::Postponed) && !step.removals.is_empty() && !self.is_approved(step)
+            matches!(step.state, State::Free | State::Postponed)
+                && !step.removals.is_empty()
+                && self.consent(step).is_none()
         };
         let fleet =
             self.fleet_limit(steps.iter().filter(|step| is_checked(step)).map(|step| step.removals.counted).sum());
@@ -46,8 +48,16 @@ impl Scene<'_> {
         }
     }
 
-    pub(crate) fn is_approved(self, step: &Step) -> bool {
-        self.delivery.bundles[&step.bundle].approved.get(&step.version.content).contains(step.cluster)
+    /// The approval that covers the step's deletions.
+    pub(crate) fn consent(self, step: &Step) -> Option<Consent> {
+        let approved = &self.delivery.bundles[&step.bundle].approved;
+        if approved.is_empty() {
+            return None;
+        }
+        let exact = Consent::new(step.version.content, &step.removals.objects);
+        [exact, Consent { objects: None, ..exact }]
+            .into_iter()
+            .find(|consent| approved.get(consent).contains(step.cluster))
     }
 
     fn check(self, step: &mut Step, guard: BundleGuard<'_>, fleet: Option<&Limit>) {

@@ -1,6 +1,7 @@
 //! Finds the release that each cluster runs, and records how that and earlier ones have fared there.
 
 use hub_delivery::Delivery;
+use hub_delivery::facts::Consent;
 use hub_desired::source::catalog::spec::OnFailure;
 use hub_releases::facts::{
     AppId, Application, Cluster, Clusters, Count, Flag, Metrics, Rendering, Secs, Verdict, Version, places,
@@ -251,7 +252,7 @@ impl Place<'_> {
             (index..history.steps.len()).take_while(|later| history.steps[*later].goal.get(self.cluster) == pair);
         for later in same {
             let content = self.version(&delivery.rules.applications[self.stage.home.app], later).content;
-            delivery.bundle_mut(self.stage.id).approved.add(content, &[self.cluster].into());
+            delivery.bundle_mut(self.stage.id).approved.put(&Consent { content, objects: None }, self.cluster, true);
         }
     }
 }
