@@ -17,19 +17,18 @@ fn waiting_for(turn: Turn<'_>, dependency: &Dependency, among: &Clusters) -> Clu
     let Some(other) = hub.named(&dependency.name) else { return Clusters::new() };
     let subject = among & hub.labels.select(&dependency.selector);
     let mut releases = turn.app().live().iter().rev().filter(|own| own.number <= turn.release.number);
-    let joint = releases.find_map(|own| {
+    let shared_commit = releases.find_map(|own| {
         let due = as_of(other, own.commit).filter(|due| dependency.until_current || due.commit == own.commit)?;
         Some((own.number, due))
     });
-    let Some((number, due)) = joint else { return unserved(turn, dependency, (other, None), &subject) };
+    let Some((number, due)) = shared_commit else { return lacking(turn, dependency, (other, None), &subject) };
     // A cluster that has its own part of that commit has waited for the other part already.
-    let served = &subject & turn.deployments().at_least(number);
-    unserved(turn, dependency, (other, None), &served)
-        | unserved(turn, dependency, (other, Some(due)), &(subject - served))
+    let ahead = &subject & turn.deployments().at_least(number);
+    lacking(turn, dependency, (other, None), &ahead) | lacking(turn, dependency, (other, Some(due)), &(subject - ahead))
 }
 
 /// Those of the clusters for which the other application does not work, or lacks the release that is due.
-fn unserved(
+fn lacking(
     turn: Turn<'_>,
     dependency: &Dependency,
     (other, due): (&Application, Option<&Release>),

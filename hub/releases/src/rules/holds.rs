@@ -155,17 +155,21 @@ fn lacks_approval(turn: Turn<'_>) -> bool {
 }
 
 /// The clusters in which the other application is starting an update, if the site can undo that one or this one.
+/// A dependent does not hold the repair of its dependency, because it may be waiting for that.
 fn rivals(turn: Turn<'_>, other: &Application) -> Clusters {
-    let starting = other.deployments.with_verdict(Verdict::Starting);
+    let mut starting = other.deployments.with_verdict(Verdict::Starting).clone();
+    if !starting.is_empty() && other.header.needs.contains(&turn.app().id) {
+        starting -= turn.app().beside(turn.scene.in_doubt(), other);
+    }
     if turn.wave().reverts_at_site {
-        return starting.clone();
+        return starting;
     }
     let mut waves = other.releases.iter().flat_map(|release| &release.declaration.waves);
     if starting.is_empty() || !waves.any(|wave| wave.reverts_at_site) {
         return Clusters::new();
     }
     let scene = Scene::new(turn.scene.hub, other, turn.scene.moment);
-    let undoable = scene.judges(starting).into_iter().filter(|(judge, ..)| judge.wave().reverts_at_site);
+    let undoable = scene.judges(&starting).into_iter().filter(|(judge, ..)| judge.wave().reverts_at_site);
     undoable.map(|(.., clusters)| clusters).union()
 }
 

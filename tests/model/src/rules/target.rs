@@ -196,7 +196,9 @@ impl Turn<'_> {
 
     /// An update that its site can undo starts alone, so that a cut-off has one cause.
     fn would_confuse_the_site(self, cluster: Cluster) -> bool {
-        let others = self.hub.apps.iter().filter(|app| app.id != self.app.id);
+        // A dependent may be waiting for the repair.
+        let awaits_repair = |app: &App| self.hub.needs(app, self.app) && self.hub.is_in_doubt(self.app, cluster);
+        let others = self.hub.apps.iter().filter(|app| app.id != self.app.id && !awaits_repair(app));
         let mut starting = others.filter(|app| app.deployments[cluster].verdict() == Some(Verdict::Starting));
         let reverts = |app: &App| self.hub.judge_of(app, cluster).is_some_and(|turn| turn.wave().reverts_at_site);
         starting.any(|app| self.wave().reverts_at_site || reverts(app)) && self.hub.follows(Rule::OneUnconfirmed)
