@@ -43,6 +43,15 @@ pub struct Changes {
     pub variables_omitted: usize,
 }
 
+impl Changes {
+    /// Drops the addition and the removal of objects that the cluster keeps as they are.
+    pub fn leave_out(&mut self, kept: &BTreeSet<Identity>) {
+        for set in &mut self.sets {
+            set.objects.retain(|change| change.kind == ChangeKind::Changed || !kept.contains(&change.object));
+        }
+    }
+}
+
 /// The changes that some clusters share.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ChangeSet {

@@ -97,7 +97,9 @@ impl Case<'_> {
             });
         decisive.or_else(|| self.of_state()).or_else(|| match self.stage.zip(group) {
             Some((stage, group)) => self.of_group(stage, group),
-            None => hold_content::of_order(self.context, self.target),
+            // A cluster that has changed stages, and has the same content there, waits only for a freeze.
+            None => hold_content::of_order(self.context, self.target)
+                .or_else(|| freeze::hold_in(self.context.fleet, self.target.name, self.number())),
         })
     }
 

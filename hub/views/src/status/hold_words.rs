@@ -7,7 +7,7 @@ use hub_delivery::facts::Act;
 use hub_desired::source::catalog::spec::Windows;
 use hub_desired::source::window::Gate;
 use hub_releases::Waiting;
-use hub_releases::facts::{Branch, Cause, Cluster, Clusters, Number, Progress, Standing, places};
+use hub_releases::facts::{Branch, Cause, Cluster, Clusters, Number, Progress, Standing, Verdict, places};
 use hub_releases::obstacles::Obstacle;
 use hub_releases::rules::holds::Hold as EngineHold;
 use proto_model::time;
@@ -260,7 +260,10 @@ impl<'a> Subject<'a> {
 
     fn slot(self, wave: ReleaseWave<'_>) -> Hold {
         let reports = self.context.waves(self.stage, self.release);
-        let slots = reports.iter().find(|report| report.index == wave.index).and_then(|report| report.slots);
+        let starting = self.stage.app.deployments.verdict.get(&Verdict::Starting);
+        let report = reports.iter().find(|report| report.index == wave.index);
+        let slots =
+            report.and_then(|report| report.slots.filter(|slots| report.members.intersection_len(starting) >= *slots));
         let message = match slots {
             Some(slots) => format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)"),
             None => "waiting for another application's update in this cluster to start (revertIfCutOff)".into(),
@@ -319,9 +322,7 @@ impl<'a> Subject<'a> {
         let message = stop.map_or_else(|| "the release is withdrawn".into(), |stop| stop.message);
         let message = match (standing, rollout) {
             (Standing::Failed, Some(rollout)) => message.and(&rollout_stop::failure_advice(name, rollout)),
-            (Standing::Aborted, _) => message
-                .after("the rollout was ")
-                .advise_command("revert it in Git, or run ", format!("drover rollout retry {name}")),
+            (Standing::Aborted, _) => message.after("the rollout was ").advise(rollout_stop::abort_advice(name)),
             _ => message,
         };
         let abort = record.last_decision(stage, &[Act::Abort]).filter(|_| standing == Standing::Aborted);

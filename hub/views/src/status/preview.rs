@@ -3,6 +3,8 @@
 mod moves;
 mod unreached;
 
+use std::collections::BTreeSet;
+
 use hub_core::decisions::{self, operator};
 use hub_core::state::Fleet;
 use hub_core::state::command::RolloutAction;
@@ -11,7 +13,7 @@ use hub_delivery::facts::Act;
 use hub_releases::Moment;
 use hub_releases::facts::{Branch, Clusters, Number, Release, Union, places};
 use hub_releases::obstacles::NoObstacles;
-use proto_model::Digest;
+use proto_model::{Digest, Identity};
 
 use self::moves::Moves;
 use super::bundle_stage::BundleStage;
@@ -58,6 +60,8 @@ pub struct Preview {
     pub transitions: Vec<Transition>,
     /// The other bundles of the application that change in this stage.
     pub fellows: Vec<(String, Vec<Transition>)>,
+    /// The objects that have moved to or from another application. A rollback neither deletes nor recreates them.
+    pub moved: BTreeSet<Identity>,
     pub unreached: Unrestored,
     /// They can name any cluster and bundle.
     pub notes: Vec<String>,
@@ -233,10 +237,18 @@ impl Scope<'_> {
         Ok(preview)
     }
 
+    fn moved_objects(&self) -> BTreeSet<Identity> {
+        let members = &self.stage.record.members;
+        let transfers = self.stage.delivery.bundles.iter().flat_map(|(owner, bundle)| {
+            bundle.taken_over.iter().filter(move |(_, former)| members.contains(owner) != members.contains(former))
+        });
+        transfers.map(|(object, _)| object.clone()).collect()
+    }
+
     /// `after` is the fleet in which the rollback is in force.
     fn rollback(&self, after: &Fleet, base: Option<Number>, moves: &Moves) -> Preview {
         let stage = self.stage;
-        let mut preview = Preview { is_rollback: true, ..self.describe(base, moves) };
+        let mut preview = Preview { is_rollback: true, moved: self.moved_objects(), ..self.describe(base, moves) };
         let origins = moves.origins();
         if !origins.is_empty() {
             preview.bases = origins.into_iter().map(|number| stage.commit(number).to_owned()).collect();

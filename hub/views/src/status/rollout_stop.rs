@@ -89,9 +89,18 @@ pub fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     let shown = Rollout::shown(fleet, bundle)?;
     let stop = stop_of(fleet, name, shown)?;
     let waiting = Rollout::current(fleet, bundle).filter(|current| current.release.number > shown.release.number);
-    let Some(waiting) = waiting.filter(|waiting| waiting.is_under_way()) else { return Some(stop) };
-    let words = format!("commit {:.8} does not revert it, and waits for ", waiting.commit());
-    Some(stop.advise(advice(words, approval_command(name, waiting), "")))
+    Some(match waiting.filter(|waiting| waiting.is_under_way()) {
+        Some(waiting) => {
+            let words = format!("commit {:.8} does not revert it, and waits for ", waiting.commit());
+            stop.advise(advice(words, approval_command(name, waiting), ""))
+        }
+        None if shown.mark().standing == Standing::Aborted => stop.advise(abort_advice(name)),
+        None => stop,
+    })
+}
+
+pub(super) fn abort_advice(name: &str) -> Message {
+    advice("revert it in Git, or run ", format!("drover rollout retry {name}"), "")
 }
 
 /// `None` unless the release is withdrawn from the stage.

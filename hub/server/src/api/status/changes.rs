@@ -146,7 +146,7 @@ fn rollout_changes(
     let names =
         fleet.delivery().names.iter().filter(|(_, id)| fleet.delivery().bundles[*id].spec.home == bundle.spec.home);
     let commit_range = Some(log.range(&Vec::from_iter(names.map(|(name, _)| name.as_str())), &preview));
-    let Preview { goal, commit, is_rollback, mut transitions, unreached, mut notes, .. } = preview;
+    let Preview { goal, commit, is_rollback, mut transitions, moved, unreached, mut notes, .. } = preview;
 
     // An application is approved and rolled back as a whole, and objects can move between its bundles.
     for (other, more) in preview.fellows {
@@ -157,7 +157,8 @@ fn rollout_changes(
     let is_upgrade = !is_rollback || bundle.spec.policy.rollback_hooks == Some(RollbackHooks::Upgrade);
     let event = if is_upgrade { Event::Upgrade } else { Event::Rollback };
     // Not through the cache, which would ask other replicas for content that a recovery has lost permanently.
-    let found = changes::compare_together(&transitions, event, &|digest| bodies.store().get(digest).ok().flatten());
+    let mut found = changes::compare_together(&transitions, event, &|digest| bodies.store().get(digest).ok().flatten());
+    found.leave_out(&moved);
     let names_max = if request.all_clusters { usize::MAX } else { limits::SUMMARY_EXAMPLE_CLUSTERS_MAX };
     let variables = found.variables.into_iter().map(|(change, clusters)| variable(fleet, change, &clusters, names_max));
     let current = fleet.delivery().goal(&name);

@@ -188,3 +188,20 @@ fn cluster_that_git_no_longer_declares_keeps_its_objects_through_a_rename() -> R
     assert_eq!(uid()?, before);
     Ok(())
 }
+
+#[test]
+#[ignore = "slow end-to-end test"]
+fn preview_of_a_rollback_leaves_out_a_moved_object() -> Result<()> {
+    let shop = with_db(&stages("web", ""))?;
+    shop.write("web/shared.yaml", &config_map("shared", "old"))?;
+    let shop = shop.start(AUTOMATIC)?;
+    shop.fleet.repo.git(&["mv", "web/shared.yaml", "db/shared.yaml"])?;
+    shop.write("db/templates/db.yaml", &config_map("db", "2"))?;
+    shop.release("2")?;
+    shop.finish()?;
+    for (bundle, changed) in [("web-prod", "shop/web"), ("db-prod", "shop/db")] {
+        let preview = shop.run(&format!("rollback {bundle} --dry-run"))?;
+        assert!(preview.contains(changed) && !preview.contains("shop/shared"), "{preview}");
+    }
+    Ok(())
+}
