@@ -12,8 +12,9 @@ use hub_delivery::facts::{Bundle, Entries, Pairs, Status};
 use hub_desired::goal::Pair;
 use hub_desired::source::catalog::Guard;
 use hub_releases::facts::{Flag, places};
+use proto_model::delta::ToHub;
 use proto_model::variant::OnRemoval;
-use proto_model::{Health, Identity, Sync};
+use proto_model::{Digest, Health, Identity, Sync};
 
 use super::changes::entries_in;
 use super::{Context, Invariant, Occurrence};
@@ -28,6 +29,9 @@ pub struct GuardHolds {
     approved: BTreeSet<(u32, Identity)>,
     /// By commit: the goals of the bundle that failed to render.
     unrendered: BTreeMap<String, Pairs>,
+    /// By cluster and bundle: the variant that its spoke has last reported as Applied and Healthy. The state does not show
+    /// a report that shares its entry with the next move.
+    healthy: BTreeMap<(String, String), Digest>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -43,6 +47,8 @@ struct Change<'a> {
     name: &'a str,
     bundle: &'a Bundle,
     cluster: u32,
+    /// That of `before`.
+    variant: Digest,
     before: BTreeSet<Identity>,
     /// The newly assigned objects, plus those in `before` that are transferred, kept or orphaned.
     after: BTreeSet<Identity>,
@@ -189,6 +195,7 @@ fn change<'a>(
         name,
         bundle,
         cluster,
+        variant: was.variant,
         before: objects.keys().cloned().collect(),
         after,
         confirmed: confirmed.map(|(identity, _)| identity.clone()).collect(),
@@ -209,6 +216,13 @@ impl Invariant for GuardHolds {
                 drop(self.unrendered.insert((*commit).to_owned(), (*goals).clone()))
             }
             Occurrence::TimeConfirmed { unix_millis } => self.now.set_hour(unix_millis / 3_600_000),
+            Occurrence::SpokeSent { cluster, message: ToHub::Report(report) } => {
+                let key = ((*cluster).to_owned(), report.bundle.clone());
+                match report.variant.filter(|_| (report.sync, report.health) == (Sync::Applied, Health::Healthy)) {
+                    Some(variant) => _ = self.healthy.insert(key, variant),
+                    None => _ = self.healthy.remove(&key),
+                }
+            }
             Occurrence::BackedUp => self.backup = self.now.clone(),
             Occurrence::Recovered => self.now = self.backup.clone(),
             Occurrence::Approved(held) => {
@@ -217,7 +231,9 @@ impl Invariant for GuardHolds {
                 self.approved.extend(objects);
             }
             Occurrence::Applied { entry, before, after } => {
-                for change in changes(entry, before, after, context.bodies) {
+                for mut change in changes(entry, before, after, context.bodies) {
+                    let key = (after.names()[&change.cluster].clone(), change.name.to_owned());
+                    change.was_healthy |= self.healthy.get(&key) == Some(&change.variant);
                     self.check(&change, after, context.bodies)?;
                 }
                 // Removing a bundle or a cluster required an approval, so its earlier deletions no longer count.
