@@ -47,7 +47,7 @@ BUILD = $(CARGO) build
 RELEASE = $(CARGO_TARGET_DIR)/$(TARGET)/release
 SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
-.PHONY: help build release spoke install dist dist-cli check-tag publish docs demo test test-sweeps test-smoke test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-operators test-upgrade test-full build-tests lint advisories fuzz bench
+.PHONY: help build release spoke install dist dist-cli check-tag publish docs demo test test-sweeps test-smoke test-system test-arm64 test-dist test-node test-node-matrix test-node-store test-node-short test-operators test-upgrade test-full build-tests lint advisories fuzz bench bench-engine
 
 help:
 	@echo 'make demo                 run a hub and eleven in-memory clusters on this machine'
@@ -78,6 +78,7 @@ help:
 	@echo 'make advisories           download the RustSec database and check it; make lint then uses it too'
 	@echo 'make fuzz                 fuzz five parsers for ten minutes each; FUZZ=NAME and FUZZ_SECS=SECONDS change that'
 	@echo 'make bench                write the figures of docs/benchmarks.md, in under an hour; LONG=1 adds the long ones'
+	@echo 'make bench-engine         compare the time, memory and log of a release with those of 0.5.0'
 
 build:
 	$(CARGO) build --bin drover --bin drover-hub --bin drover-spoke
@@ -293,3 +294,7 @@ bench:
 	$(BUILD) --locked --release --target $(TARGET) -p hub-server -p hub-cli -p tests-bench --bin tests-bench
 	install -t '$(BENCH)/bin' $(RELEASE)/tests-bench
 	'$(BENCH)/bin/tests-bench' page $(if $(ONLY),--only '$(ONLY)') $(if $(LONG),--long)
+
+bench-engine:
+	tests/scale/baseline/build.sh '$(BENCH)/baseline'
+	$(CARGO) run --locked --release -p tests-scale -- '$(BENCH)/baseline/target/release/tests-scale'
