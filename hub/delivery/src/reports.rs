@@ -37,9 +37,12 @@ struct Findings {
 }
 
 impl Delivery {
-    /// Ignores a report that is about an earlier entry.
-    pub fn report(&mut self, cluster: Cluster, report: &Report) {
-        let Some((id, news)) = self.news(cluster, report) else { return };
+    /// Returns whether it has changed a fact. It ignores a report that is about an earlier entry.
+    pub fn report(&mut self, cluster: Cluster, report: &Report) -> bool {
+        self.news(cluster, report).map(|(id, news)| self.record(id, cluster, report, news)).is_some()
+    }
+
+    fn record(&mut self, id: BundleId, cluster: Cluster, report: &Report, news: News) {
         let bundle = self.bundle_mut(id);
         let News::Status { statuses, has_worked } = news else { return bundle.forget_entry(&report.bundle, cluster) };
         let entries = &mut bundle.entries[&report.bundle];

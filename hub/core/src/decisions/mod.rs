@@ -31,7 +31,7 @@ impl Turn<'_> {
         for _ in 0..PLANS_MAX {
             let before = self.delivery.clone();
             plan = self.delivery.plan(self.library, self.now);
-            if self.delivery.rows_since(&before).is_empty() {
+            if *self.delivery == before {
                 return (plan, true);
             }
         }

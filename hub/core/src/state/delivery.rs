@@ -45,15 +45,18 @@ impl DeliveryStore {
         if !part.is_last {
             return Ok(Clusters::new());
         }
-        let staged = std::mem::take(&mut self.staged);
-        let bytes = Vec::from_iter(staged.iter().map(|part| part.bytes.as_slice())).concat();
-        let rows: Vec<Row> = ciborium::from_reader(&*bytes)
-            .map_err(|error| Refused::Invalid(format!("cannot decode the leader's decision: {error}")))?;
+        let bytes = Vec::from_iter(self.staged.iter().map(|part| part.bytes.as_slice())).concat();
+        self.staged.clear();
         let before = self.facts.clone();
         if std::mem::take(&mut self.is_converted) {
             self.facts = Delivery::default();
         }
-        rows.iter().for_each(|row| self.facts.store(row));
+        let mut rest = bytes.as_slice();
+        while !rest.is_empty() {
+            let row = ciborium::from_reader(&mut rest)
+                .map_err(|error| Refused::Invalid(format!("cannot decode the leader's decision: {error}")))?;
+            self.facts.store(&row);
+        }
         Ok(self.facts.changed_clusters(&before))
     }
 }

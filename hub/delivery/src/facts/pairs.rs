@@ -83,7 +83,25 @@ impl Pairs {
 
     /// Gives the places what they have in `other`.
     pub fn copy(&mut self, other: &Self, own: &Clusters) {
-        own.iter().for_each(|place| self.put(place, other.get(place)));
+        let mut rest = own.clone();
+        for (variant, clusters) in other.shared.split(&(own - self.with_own_variant(own))) {
+            if self.has_room(variant) {
+                self.shared.assign(*variant, &clusters);
+                rest -= &clusters - self.with_other_table(other, &clusters);
+            }
+        }
+        rest.iter().for_each(|place| self.put(place, other.get(place)));
+    }
+
+    /// Those of the clusters whose variant is stored apart.
+    pub(crate) fn with_own_variant(&self, among: &Clusters) -> Clusters {
+        among.iter().take_while(|_| !self.sole.is_empty()).filter(|cluster| self.sole.contains_key(cluster)).collect()
+    }
+
+    /// Those of the clusters that have another table in `other`.
+    pub(crate) fn with_other_table(&self, other: &Self, among: &Clusters) -> Clusters {
+        let among = among.iter().take_while(|_| !self.tables.ptr_eq(&other.tables));
+        among.filter(|cluster| self.tables.get(cluster) != other.tables.get(cluster)).collect()
     }
 
     /// Gives the places what their clusters have in `other`.

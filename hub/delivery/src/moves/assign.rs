@@ -23,24 +23,28 @@ use crate::library::Library;
 impl Delivery {
     /// Returns the clusters whose entries have changed.
     pub(crate) fn assign(&mut self, library: Library<'_>, now: &Circumstances, id: AppId) -> Clusters {
-        let before = self.clone();
-        let scene = Scene { delivery: &before, now, library };
-        let due = scene.due(id) & &now.online & &now.connected;
+        let due = Scene { delivery: self, now, library }.due(id) & &now.online & &now.connected;
         if due.is_empty() || now.awaits_resume {
             return Clusters::new();
         }
-        let app = before.app(id);
-        let mut steps = Vec::from_iter(due.iter().flat_map(|cluster| scene.steps(app, cluster, None)));
+        let before = self.clone();
+        let (scene, app) = (Scene { delivery: &before, now, library }, before.app(id));
+        let cohorts = scene.cohorts(app, &due);
+        let mut steps = Vec::from_iter(cohorts.keys().flat_map(|cluster| scene.steps(app, *cluster, None)));
         scene.guard(app, &mut steps);
         before.records[&id].members.iter().for_each(|member| self.bundle_mut(*member).unassigned.clear(&due));
         let mut changed = Clusters::new();
         for own in steps.chunk_by(|first, second| first.cluster == second.cluster) {
             for step in own {
+                let followers = &cohorts[&step.cluster];
                 if scene.is_next(step, own) {
                     self.take(scene, step);
-                    changed.insert(step.cluster);
+                    self.repeat(scene, step, followers);
+                    changed.extend(followers.iter().chain([step.cluster]));
                 } else {
-                    self.bundle_mut(step.bundle).unassigned.put(&(), step.cluster, true);
+                    let unassigned = &mut self.bundle_mut(step.bundle).unassigned;
+                    unassigned.put(&(), step.cluster, true);
+                    unassigned.add((), followers);
                 }
             }
         }

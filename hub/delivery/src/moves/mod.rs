@@ -9,6 +9,7 @@
 //! | `steps` | The objects that leave a bundle: deleted, orphaned, handed over, or kept for another application |
 //! | `guard` | Holds the steps that delete too much. A rollback leaves those objects instead |
 //! | `assign` | Orders the steps within an application, and writes entries and permits |
+//! | `cohorts` | Groups the clusters that get the same plain update, so that `assign` works it out once |
 //! | `fit` | Adapts the other bundles of the cluster: they let go of adopted objects, and follow renames |
 //! | `restage` | Moves a cluster to the bundles of its new stage, if only their names differ |
 //! | `unchanged` | Keeps the reports on an entry that is issued again as it was |
@@ -16,6 +17,7 @@
 //! **Invariant:** an object that Git's head gives another bundle of the cluster is never deleted.
 
 mod assign;
+mod cohorts;
 mod fit;
 mod guard;
 mod restage;

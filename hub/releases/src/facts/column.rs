@@ -9,13 +9,18 @@ use super::clusters::{Cluster, Clusters, Shared, Union};
 
 static NO_CLUSTERS: LazyLock<Clusters> = LazyLock::new(Clusters::new);
 
+/// With more keys, it is faster to unite their sets in one step than to go through them.
+const FEW_KEYS: usize = 8;
+
 /// For each key, the clusters that have it. No key has an empty set.
+///
+/// A call that changes nothing keeps the map shared with its copies, so that comparing them costs nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Column<K: Ord>(BTreeMap<K, Shared>);
+pub struct Column<K: Ord>(Arc<BTreeMap<K, Shared>>);
 
 impl<K: Ord> Default for Column<K> {
     fn default() -> Self {
-        Self(BTreeMap::new())
+        Self(Arc::default())
     }
 }
 
@@ -32,7 +37,8 @@ impl<K: Ord + Clone> Column<K> {
 
     /// The clusters that have an accepted key.
     pub fn select(&self, accepts: impl Fn(&K) -> bool) -> Clusters {
-        self.iter().filter(|(key, _)| accepts(key)).map(|(_, clusters)| clusters).union()
+        let sets = self.iter().filter(|(key, _)| accepts(key)).map(|(_, clusters)| clusters);
+        if self.0.len() > FEW_KEYS { roaring::MultiOps::union(sets) } else { sets.union() }
     }
 
     /// The cluster's lowest key.
@@ -65,17 +71,20 @@ impl<K: Ord + Clone> Column<K> {
 
     /// Gives the key to these clusters, and takes it from all others.
     pub fn set(&mut self, key: K, clusters: Clusters) {
+        if *self.get(&key) == clusters {
+            return;
+        }
         if clusters.is_empty() {
-            self.0.remove(&key);
-        } else if *self.get(&key) != clusters {
-            self.0.insert(key, clusters.into());
+            self.sets_mut().remove(&key);
+        } else {
+            self.sets_mut().insert(key, clusters.into());
         }
     }
 
     /// Gives the key to these clusters too.
     pub fn add(&mut self, key: K, clusters: &Clusters) {
         if !clusters.is_subset(self.get(&key)) {
-            *Arc::make_mut(&mut self.0.entry(key).or_default().0) |= clusters;
+            *Arc::make_mut(&mut self.sets_mut().entry(key).or_default().0) |= clusters;
         }
     }
 
@@ -91,29 +100,38 @@ impl<K: Ord + Clone> Column<K> {
         if self.get(key).contains(cluster) == has_key {
             return;
         }
-        let own = Arc::make_mut(&mut self.0.entry(key.clone()).or_default().0);
+        let own = Arc::make_mut(&mut self.sets_mut().entry(key.clone()).or_default().0);
         if has_key {
             own.insert(cluster);
         } else if own.remove(cluster) && own.is_empty() {
-            self.0.remove(key);
+            self.sets_mut().remove(key);
         }
     }
 
     /// Takes the accepted keys from one cluster.
     pub fn take(&mut self, cluster: Cluster, accepts: impl Fn(&K) -> bool) {
-        self.0.retain(|key, Shared(own)| {
-            !(accepts(key) && own.contains(cluster) && Arc::make_mut(own).remove(cluster) && own.is_empty())
-        });
+        let has = |key: &K, own: &Clusters| accepts(key) && own.contains(cluster);
+        if self.iter().any(|(key, own)| has(key, own)) {
+            self.sets_mut()
+                .retain(|key, Shared(own)| !(has(key, own) && Arc::make_mut(own).remove(cluster) && own.is_empty()));
+        }
     }
 
     /// Drops the other keys.
     pub fn retain(&mut self, keeps: impl Fn(&K) -> bool) {
-        self.0.retain(|key, _| keeps(key));
+        if !self.0.keys().all(&keeps) {
+            self.sets_mut().retain(|key, _| keeps(key));
+        }
     }
 
     /// Takes all keys from the clusters.
     pub fn clear(&mut self, clusters: &Clusters) {
-        self.0.retain(|_, Shared(own)| {
+        let present = (self.0.len() > FEW_KEYS && !clusters.is_empty()).then(|| self.all() & clusters);
+        let clusters = present.as_ref().unwrap_or(clusters);
+        if self.iter().all(|(_, own)| own.is_disjoint(clusters)) {
+            return;
+        }
+        self.sets_mut().retain(|_, Shared(own)| {
             if !own.is_disjoint(clusters) {
                 *Arc::make_mut(own) -= clusters;
             }
@@ -130,9 +148,19 @@ impl<K: Ord + Clone> Column<K> {
 
     /// Keeps what only one of the two columns has. That both computes a difference and applies it.
     pub fn toggle(&mut self, other: &Self) {
-        for (key, Shared(clusters)) in &other.0 {
-            let is_shared = self.0.get(key).is_some_and(|own| Arc::ptr_eq(&own.0, clusters));
-            self.set(key.clone(), if is_shared { Clusters::new() } else { self.get(key) ^ &**clusters });
+        if Arc::ptr_eq(&self.0, &other.0) {
+            return *self = Self::default();
         }
+        for (key, Shared(clusters)) in other.0.iter() {
+            if self.0.get(key).is_some_and(|own| Arc::ptr_eq(&own.0, clusters)) {
+                self.sets_mut().remove(key);
+            } else {
+                self.set(key.clone(), self.get(key) ^ &**clusters);
+            }
+        }
+    }
+
+    fn sets_mut(&mut self) -> &mut BTreeMap<K, Shared> {
+        Arc::make_mut(&mut self.0)
     }
 }

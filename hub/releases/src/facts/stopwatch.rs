@@ -42,15 +42,16 @@ impl Stopwatch {
 
     /// Runs the counts of these clusters, and stops all others. A count also stops at `longest_secs`.
     pub fn run(&mut self, counting: &Clusters, now: Secs, longest_secs: Secs) {
-        let before = self.clone();
-        let unstarted = counting - before.all();
-        for (count, clusters) in before.iter().chain([(&Count::Stopped(0), &unstarted)]) {
+        let running = self.select(|count| matches!(count, Count::Running(_)));
+        let (stopping, starting) = (&running - counting, counting - running);
+        let unstarted = &starting - self.select(|count| matches!(count, Count::Stopped(_)));
+        for (count, clusters) in self.clone().iter().chain([(&Count::Stopped(0), &unstarted)]) {
             let secs = count.secs(now);
             let (next, changed) = match count {
                 Count::Running(_) if secs >= longest_secs => (Count::Stopped(longest_secs), clusters.clone()),
-                Count::Running(_) => (Count::Stopped(secs), clusters - counting),
+                Count::Running(_) => (Count::Stopped(secs), clusters & &stopping),
                 Count::Stopped(_) if secs >= longest_secs => continue,
-                Count::Stopped(_) => (Count::Running(now.saturating_sub(secs)), clusters & counting),
+                Count::Stopped(_) => (Count::Running(now.saturating_sub(secs)), clusters & &starting),
             };
             self.remove(count, &changed);
             self.add(next, &changed);

@@ -60,7 +60,7 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn has_decided(&self) -> bool {
-        !self.delivery.rows_since(self.before.delivery()).is_empty()
+        self.delivery != *self.before.delivery()
     }
 
     pub(super) fn turn<'t>(&'t mut self, now: &'t Circumstances) -> Turn<'t> {
@@ -108,8 +108,7 @@ impl<'a> Draft<'a> {
     /// Returns whether it has changed a fact.
     pub(super) fn add_report(&mut self, cluster: &str, session: SessionId, report: &Report) -> bool {
         let number = current_number(&self.fleet, cluster, session, report);
-        let number = number.filter(|number| self.delivery.is_news(*number, report));
-        number.inspect(|number| self.delivery.report(*number, report)).is_some()
+        number.is_some_and(|number| self.delivery.report(number, report))
     }
 
     /// `reported` are the facts before the plan, which may have replaced the entries that have failed.
@@ -133,7 +132,7 @@ impl<'a> Draft<'a> {
         if !self.is_refused {
             if let Some(rows) = self.before.rows_to(&self.delivery) {
                 let room = limits::ENTRY_BYTES_MAX.saturating_sub(self.bytes);
-                let mut parts = Rows::split(&rows, limits::ENTRY_BYTES_MAX - RESERVE_BYTES, room);
+                let mut parts = Rows::split(rows, limits::ENTRY_BYTES_MAX - RESERVE_BYTES, room);
                 self.commands.extend(parts.pop().map(Command::Rows));
                 all.extend(parts.into_iter().map(|part| vec![Command::Rows(part)]));
             }

@@ -118,7 +118,7 @@ impl Machine {
                 release: Default::default(),
                 since_unix_millis: 0,
             };
-            self.decide(vec![Command::Pass(1)], |delivery, _| delivery.report(0, &report));
+            self.decide(vec![Command::Pass(1)], |delivery, _| _ = delivery.report(0, &report));
         }
     }
 
