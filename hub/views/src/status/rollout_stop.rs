@@ -94,7 +94,9 @@ pub fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
             let words = format!("commit {:.8} does not revert it, and waits for ", waiting.commit());
             stop.advise(advice(words, approval_command(name, waiting), ""))
         }
-        None if shown.mark().standing == Standing::Aborted => stop.advise(abort_advice(name)),
+        None if shown.mark().standing == Standing::Aborted && shown.withdrawn_upstream().is_none() => {
+            stop.advise(abort_advice(name))
+        }
         None => stop,
     })
 }
