@@ -65,9 +65,12 @@
   change:
     app: {tag: memory-leak, web: {name: storefront}}
 
-# The proxy follows the Service's new port, so the store works only if both bundles go back.
+# The proxy follows the Service's new port, so the store works only if both bundles go back. That takes `application`.
 - name: bad-commit-in-two-bundles
   expect: undone
+  bundles:
+    app: {application: storefront}
+    edge: {application: storefront}
   change:
     app: {tag: memory-leak, web: {servicePort: 8080}}
     edge: {upstream: "web:8080"}
