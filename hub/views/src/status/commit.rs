@@ -309,7 +309,7 @@ impl<'a> Findings<'a> {
         let held: BTreeSet<&String> = errors().filter_map(|defect| defect.bundle.as_ref()).collect();
         let is_incomplete = head.gap.as_ref().is_some_and(|gap| match &gap.only {
             Some(bundle) => is_selected(bundle) && !held.contains(bundle),
-            None => held.len() < 2,
+            None => held.len() < 2 || errors().any(|defect| defect.reason == Some(DefectReason::Rendering)),
         });
         if is_incomplete {
             self.waits.push(Message::new(format!("some bundles of source {} are not rendered yet", position.name)));

@@ -2,7 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use hub_core::publish::EarlierHead;
-use hub_core::state::command::RolloutAction;
+use hub_core::state::command::{Publish, RolloutAction};
+use hub_desired::goal::UnrenderedGap;
 use hub_desired::source::catalog::{Allowance, Defect, DefectReason, Guard};
 use proto_model::{Health, Sync};
 
@@ -129,6 +130,24 @@ fn defects_fail_a_commit_and_renderings_delay_it() {
     assert_eq!(state(hub.apply(), &commit, &later), Succeeded);
     later.earlier[0].errors.push(error);
     assert_eq!([&commit, &next].map(|commit| state(&hub, commit, &later)), [Failed, Succeeded]);
+}
+
+#[test]
+fn a_bundle_whose_rendering_waits_behind_others_is_neither_deployed_nor_unknown() {
+    let (mut hub, _) = start(AT_ONCE);
+    hub.goals.bundles.clear();
+    hub.goals.held.insert(WEB.into(), None);
+    let gap = UnrenderedGap { clusters: Default::default(), only: None };
+    let commit = "c".repeat(40);
+    let publish = Publish { source: "main".into(), commit: commit.clone(), gap: Some(gap), ..Publish::default() };
+    hub.hub.queue.push_publication(publish, hub.goals.clone().into());
+    hub.hub.settle().unwrap();
+    let rendering = |name| Defect::new("", 0, "busy").with_reason(DefectReason::Rendering).with_held_bundle(name);
+    let head = HeadDefects { defects: vec![rendering("main/db"), rendering("main/cache")], earlier: Vec::new() };
+    for bundle in ["web", "new"] {
+        let query = CommitQuery { bundles: vec![bundle.into()], ..query(&commit) };
+        assert_eq!(ask(&hub, &query, &head).unwrap().state, InProgress, "{bundle}");
+    }
 }
 
 #[test]
