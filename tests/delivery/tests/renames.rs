@@ -65,6 +65,31 @@ fn a_rename_without_replaces_is_a_defect_until_the_line_is_added() {
 }
 
 #[test]
+fn a_revert_of_a_rename_asks_for_its_own_replaces_line() {
+    let mut fleet = web("");
+    let before = fleet.head();
+    rename(&mut fleet).push().settle().check_out(&before);
+    assert!(fleet.push_with_errors().contains("replaces: [shop]"));
+    assert_eq!([fleet.settle().histories("web"), fleet.held_deletions("shop")], ["1 1 1", "- - -"]);
+    assert_eq!(fleet.bundle("web", "replaces: [shop]").image("web", "2").push().settle().tags("web"), "2 2 2");
+    assert_calm(&fleet);
+}
+
+#[test]
+fn a_new_bundle_under_the_former_name_waits_for_the_next_release_and_does_not_hold_it() {
+    let mut fleet = web("");
+    rename(&mut fleet).push().settle().bundle("shop", "").bundle("web", "").config("web", "page", "1");
+    assert!(
+        fleet
+            .write("shop/web.yaml", yaml::deployment("web", "2"))
+            .push_with_errors()
+            .contains("under the name main/web")
+    );
+    assert_eq!([fleet.settle().tags("web"), fleet.values("page")], ["2 2 2", "- - -"]);
+    assert_eq!(fleet.write("README.md", "The fleet").push().settle().values("page"), "1 1 1");
+}
+
+#[test]
 fn a_rename_that_drops_an_object_deletes_it() {
     let mut fleet = web("");
     fleet.config("web", "old", "1").push().settle();

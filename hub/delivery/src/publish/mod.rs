@@ -112,16 +112,17 @@ impl Delivery {
                 .map(|bundle| &bundle.spec)
                 .filter(|spec| spec.source() == head.source && spec.is_declared),
         );
+        // A defect under a former name is another bundle's, and only a release of the renamed one frees that name.
+        let current = |name: &String| self.named(name).filter(|bundle| bundle.spec.name == *name);
         let mut causes = BTreeMap::new();
         for name in &unknown {
             let declared = head.goals.bundles.get(name).map(|desired| &desired.application);
             let application = declared.or_else(|| head.goals.held.get(name)).and_then(Option::as_ref);
             let fellows = own.iter().filter(|spec| application.is_some() && spec.application.as_ref() == application);
-            let homes =
-                fellows.copied().chain(self.named(name).map(|bundle| &bundle.spec)).filter_map(|spec| spec.home);
+            let homes = fellows.copied().chain(current(name).map(|bundle| &bundle.spec)).filter_map(|spec| spec.home);
             causes.extend(homes.map(|home| (home.app, name)));
         }
-        for (name, former) in unknown.iter().filter_map(|name| Some((name, self.named(name)?))) {
+        for (name, former) in unknown.iter().filter_map(|name| Some((name, current(name)?))) {
             let others =
                 own.iter().filter(|spec| !unknown.contains(&spec.name)).filter_map(|spec| self.named(&spec.name));
             let owners = others.filter(|other| share_objects(library, &former.wanted, &other.wanted));

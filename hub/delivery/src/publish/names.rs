@@ -77,6 +77,11 @@ impl Naming<'_> {
         }
         let predecessors = Vec::from_iter(goals.replaces.iter().filter_map(|former| current(former)));
         let renamed = if let [only] = predecessors[..] { Some(only) } else { None };
+        // The successor of a bundle whose removal has begun is a new bundle.
+        let mut departing = gone.values().filter(|former| renamed.is_none() && former.spec.is_declared);
+        if let Some(former) = departing.find(|former| share_objects(self.library, &former.wanted, &goals.wanted)) {
+            return Err(Defect::Renamed { bundle: name.into(), former: former.spec.name.clone() });
+        }
         if let Some(user) = delivery.names.get(name).filter(|user| ![known, renamed].contains(&Some(**user)))
             && delivery.bundles[user].entries.contains_key(name)
         {
@@ -86,14 +91,7 @@ impl Naming<'_> {
             rename(delivery, id, name, known);
             return Ok(id);
         }
-        // The successor of a bundle whose removal has begun is a new bundle.
-        match gone
-            .values()
-            .find(|former| former.spec.is_declared && share_objects(self.library, &former.wanted, &goals.wanted))
-        {
-            Some(former) => Err(Defect::Renamed { bundle: name.into(), former: former.spec.name.clone() }),
-            None => Ok(known.unwrap_or_else(|| delivery.add_bundle(name))),
-        }
+        Ok(known.unwrap_or_else(|| delivery.add_bundle(name)))
     }
 
     fn declare(&self, delivery: &mut Delivery, id: BundleId, desired: &Desired) {
