@@ -14,10 +14,10 @@ use crate::facts::{BundleId, Delivery};
 #[derive(Serialize, Deserialize)]
 pub(super) enum Choice {
     Labels(Selector),
-    /// The places in which Git's head gives a bundle that dependency.
+    /// The places of a bundle that the selector of one of its dependencies matches.
     Dependents {
         bundle: BundleId,
-        of: BundleId,
+        selector: Selector,
     },
 }
 
@@ -64,15 +64,11 @@ impl<'a> Labels<'a> {
         places::within(&self.extra, &clusters) | clusters
     }
 
-    fn dependents(&self, bundle: BundleId, of: BundleId) -> Option<Clusters> {
+    fn dependents(&self, bundle: BundleId, selector: &Selector) -> Option<Clusters> {
         let bundle = self.delivery.bundles.get(&bundle)?;
         let home = bundle.spec.home?;
-        let declared =
-            bundle.spec.depends_on.iter().filter(|dependency| self.delivery.names.get(&dependency.bundle) == Some(&of));
-        let selected =
-            declared.map(|dependency| self.index.select(&dependency.selector.clone().unwrap_or_default())).union();
         let stage = self.delivery.app(home.app).deployments.stage.get(&home.stage);
-        Some(places::within(stage, &(selected & bundle.wanted.clusters())))
+        Some(places::within(stage, &(self.index.select(selector) & bundle.wanted.clusters())))
     }
 }
 
@@ -84,7 +80,7 @@ impl commits::Head for Labels<'_> {
     fn select(&self, selector: &policy::Selector) -> Clusters {
         match serde_json::from_str(&selector.0) {
             Ok(Choice::Labels(labels)) => self.with_places(self.index.select(&labels)),
-            Ok(Choice::Dependents { bundle, of }) => self.dependents(bundle, of).unwrap_or_default(),
+            Ok(Choice::Dependents { bundle, selector }) => self.dependents(bundle, &selector).unwrap_or_default(),
             Err(_) => Clusters::new(),
         }
     }

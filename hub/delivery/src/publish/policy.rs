@@ -95,7 +95,8 @@ impl Delivery {
             Some(Dependency {
                 name: home.app.to_string(),
                 stage: Some(home.stage),
-                selector: Choice::Dependents { bundle: id, of: other }.encode(),
+                selector: Choice::Dependents { bundle: id, selector: dependency.selector.clone().unwrap_or_default() }
+                    .encode(),
                 until_current: dependency.until == Until::Current || dependency.same_label.is_some(),
                 sites: dependency.same_label.clone().map(|key| Kinds::Sites(key).encode()),
             })
