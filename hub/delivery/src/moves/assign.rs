@@ -77,13 +77,6 @@ impl Delivery {
             }
             None => issue(name, step.to, permit),
         }
-        // An object that the new name has not adopted yet is deleted under the former one.
-        for (former, entries) in before.entries.iter().filter(|(former, _)| *former != name) {
-            if !step.removals.objects.is_empty() && entries.has(cluster, Status::Removing) {
-                let permit = entries.permit(cluster).and(&step.removals.permit(&before.spec.guard));
-                bundle.entries[former].issue(cluster, permit, generation);
-            }
-        }
         // The kubelet may have collected the images by the time that a retry needs them again.
         if !bundle.pull_progress.is_empty() || !bundle.pulls.is_empty() {
             for place in places::of_cluster(cluster).filter(|place| before.pull_progress.contains_key(place)) {
@@ -104,8 +97,28 @@ impl Delivery {
         if step.removals.empties && consent.is_none() {
             bundle.emptied.assign(hour, &own);
         }
+        self.permit_former_holders(scene, step, name);
         for transfer in step.transfers.iter().filter(|transfer| !transfer.object.kind.is_shared()) {
             self.note_transfer(&transfer.object, step.bundle, transfer.owner);
+        }
+    }
+
+    /// An object that is dropped before its handover has finished is deleted under the entry that still holds it.
+    fn permit_former_holders(&mut self, scene: Scene<'_>, step: &Step, own_name: &String) {
+        let cluster = step.cluster;
+        for (id, bundle) in scene.delivery.bundles.iter().filter(|_| !step.removals.objects.is_empty()) {
+            for (name, entries) in bundle.entries.iter().filter(|(name, _)| *name != own_name) {
+                let is_unfinished = entries.is_sent_to(cluster) && !entries.has_pruned(cluster);
+                let has_held = || match *id == step.bundle {
+                    true => entries.has(cluster, Status::Removing),
+                    false => scene.has_given_up(bundle, cluster, &step.removals.objects),
+                };
+                if is_unfinished && has_held() {
+                    let entries = &mut self.bundle_mut(*id).entries[name];
+                    let permit = entries.permit(cluster).and(&step.removals.permit(&bundle.spec.guard));
+                    entries.issue(cluster, permit, scene.now.next_generation(cluster));
+                }
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hub_desired::removals::Identities;
 use hub_releases::facts::{Application, Cluster, Clusters, Union, places};
+use proto_model::Identity;
 
 use crate::circumstances::Circumstances;
 use crate::facts::{Bundle, Delivery, Entries, Status};
@@ -45,6 +46,17 @@ impl Scene<'_> {
 
     pub(crate) fn assigned(self, bundle: &Bundle, cluster: Cluster) -> Option<Arc<Identities>> {
         self.objects(bundle.running(cluster)?.1, cluster)
+    }
+
+    /// Whether the bundle had one of the objects before its last update in the cluster, and has it no longer.
+    pub(crate) fn has_given_up(self, bundle: &Bundle, cluster: Cluster, objects: &[Identity]) -> bool {
+        let earlier = bundle.spec.home.and_then(|home| {
+            let own = &self.delivery.app(home.app).deployments;
+            let place = places::find(own.stage.get(&home.stage), cluster)?;
+            self.library.identities(bundle.goal(own.previous.key_of(place)?.content, place)?)
+        });
+        let (earlier, now) = (earlier.unwrap_or_default(), self.assigned(bundle, cluster).unwrap_or_default());
+        objects.iter().any(|object| earlier.objects.contains_key(object) && !now.objects.contains_key(object))
     }
 
     /// The objects that Git's head gives the cluster.
