@@ -127,13 +127,13 @@ pub(super) fn of_order(context: &Context<'_>, target: &ClusterBundle<'_>) -> Opt
             format!("objects move to bundle {name}, which must be updated first to avoid deleting and recreating them");
         return Some(waits_for(HoldKind::Owner, target, name, cause));
     }
+    let id = delivery.names.get(target.name)?;
     let dependent = others().find(|other| {
-        let loaded = other.released(number).and_then(|pair| library.variant(&pair.variant));
-        loaded.is_some_and(|loaded| loaded.meta.depends_on.iter().any(|dependency| dependency.bundle == target.name))
+        let loaded = other.running(number).and_then(|(_, entries)| library.variant(&entries.pair(number)?.variant));
+        loaded
+            .is_some_and(|loaded| loaded.meta.depends_on.iter().any(|own| delivery.names.get(&own.bundle) == Some(id)))
     });
-    let dependent = dependent
-        .map(|other| &**other)
-        .or_else(|| delivery.departing_dependent(*delivery.names.get(target.name)?, number))?;
+    let dependent = dependent.map(|other| &**other).or_else(|| delivery.departing_dependent(*id, number))?;
     let name = &dependent.spec.name;
     let cause =
         format!("waiting for bundle {name}, which depends on this one, to be removed first or to drop its dependsOn");

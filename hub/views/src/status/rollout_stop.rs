@@ -89,15 +89,15 @@ pub fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     let shown = Rollout::shown(fleet, bundle)?;
     let stop = stop_of(fleet, name, shown)?;
     let waiting = Rollout::current(fleet, bundle).filter(|current| current.release.number > shown.release.number);
-    Some(match waiting.filter(|waiting| waiting.is_under_way()) {
-        Some(waiting) => {
+    Some(match waiting {
+        Some(waiting) if waiting.is_under_way() => {
             let words = format!("commit {:.8} does not revert it, and waits for ", waiting.commit());
             stop.advise(advice(words, approval_command(name, waiting), ""))
         }
         None if shown.mark().standing == Standing::Aborted && shown.withdrawn_upstream().is_none() => {
             stop.advise(abort_advice(name))
         }
-        None => stop,
+        _ => stop,
     })
 }
 
