@@ -304,6 +304,7 @@ pub(crate) fn attach(cluster: &str, session: u64) -> Command {
         incarnation: 0,
         backend: <_>::default(),
         observing: false,
+        is_fresh: false,
     }
 }
 

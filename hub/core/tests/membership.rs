@@ -78,6 +78,7 @@ fn reused_cluster_name_gets_a_new_incarnation() {
         incarnation: 0,
         backend: <_>::default(),
         observing: false,
+        is_fresh: false,
     };
     assert!(apply(&mut fleet, late).unwrap_err().to_string().contains("was replaced"));
     assert_eq!(fleet.clusters()["edge-1"].uid, None);
@@ -108,6 +109,7 @@ fn refused_command_undoes_its_whole_entry() {
             incarnation: 0,
             backend: <_>::default(),
             observing: false,
+            is_fresh: false,
         },
     ];
     let before = fleet.clone();
@@ -165,6 +167,7 @@ fn refuses_attach_for_another_incarnation() {
         incarnation,
         backend: <_>::default(),
         observing: false,
+        is_fresh: false,
     };
     let incarnation = hub.fleet.clusters()["a"].incarnation;
     let entry = |hub: &Hub, command| Entry { parent: hub.fleet.revision(), at_unix_millis: 0, commands: vec![command] };

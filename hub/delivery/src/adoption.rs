@@ -57,6 +57,18 @@ impl Delivery {
         }
     }
 
+    /// For a spoke that has lost its ledger. The hub may not send it what only that spoke had named, so it starts afresh
+    /// without those entries.
+    pub fn forget_claims(&mut self, cluster: Cluster) {
+        let all = self.bundles.values().flat_map(|bundle| bundle.entries.iter().map(move |named| (bundle, named)));
+        let claimed = all.filter(|(bundle, (_, entries))| !self.is_own_content(bundle, entries, cluster));
+        let gone = Vec::from_iter(claimed.map(|(_, (name, _))| name.clone()));
+        if !gone.is_empty() {
+            self.resync(cluster, &[], &gone);
+            self.finish_resync(cluster);
+        }
+    }
+
     /// Adds a bundle that only a spoke has named. Unless Git declares it, its removal has no waves: the hub does not know
     /// its policy, and a person approves each deletion.
     pub(crate) fn found_bundle(&mut self, name: &str) -> BundleId {

@@ -108,6 +108,7 @@ impl Leader {
                 incarnation: 0,
                 backend,
                 observing: false,
+                is_fresh: false,
             })?;
         }
         Ok(())

@@ -193,6 +193,7 @@ impl SimulatedFleet {
                 incarnation: 0,
                 backend,
                 observing: false,
+                is_fresh: false,
             });
             let (cluster, incarnation) = (name.clone(), known.session_id().incarnation);
             self.proposals.push(Command::SpokeRules { cluster, incarnation, session: 1, apply_rules: u32::MAX - 1 });

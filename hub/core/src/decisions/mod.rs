@@ -43,9 +43,15 @@ impl Turn<'_> {
         let number = |name: &String| before.clusters().get(name).map(|known| known.number);
         match command {
             Command::Backfill(backfill) => publish::backfill(self, backfill),
-            // The spoke's session opens with this entry, so a change of its mode cannot wait for a plan.
-            Command::Attach { cluster, observing, .. } if before.clusters()[cluster].observing != *observing => {
-                self.delivery.serve_observers(self.library, self.now);
+            // The spoke's session opens with this entry, so these cannot wait for a plan.
+            Command::Attach { cluster, observing, is_fresh, .. } => {
+                let known = &before.clusters()[cluster];
+                if *is_fresh && before.was_recovered() && before.is_resynced(known) {
+                    self.delivery.forget_claims(known.number);
+                }
+                if known.observing != *observing {
+                    self.delivery.serve_observers(self.library, self.now);
+                }
             }
             Command::Left { cluster }
             | Command::Operator(OperatorRequest {

@@ -144,6 +144,9 @@ pub enum Command {
         /// The spoke runs with `--observe`. No plan may see the session without this, or it would assign real entries.
         #[serde(default, skip_serializing_if = "is_default")]
         observing: bool,
+        /// The spoke has stored no delta, or has lost its ledger.
+        #[serde(default, skip_serializing_if = "is_default")]
+        is_fresh: bool,
     },
     /// Stops serving a cluster identity until an operator replaces it.
     Quarantine {

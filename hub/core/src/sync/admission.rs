@@ -36,6 +36,7 @@ impl Admitted {
             incarnation: self.session.incarnation,
             backend: hello.backend,
             observing: hello.is_observing,
+            is_fresh: hello.fence.hub_id.is_empty(),
         }
     }
 }

@@ -178,7 +178,8 @@ mod tests {
                 uid,
                 incarnation: 0,
                 backend,
-                observing: false
+                observing: false,
+                is_fresh: false
             })
             .await
         );

@@ -193,6 +193,7 @@ impl World {
                 incarnation: known.incarnation,
                 backend: <_>::default(),
                 observing: false,
+                is_fresh: false,
             });
         }
         let connection = Connection { connected, seen_unix_millis: self.now_millis, ..Connection::default() };

@@ -74,7 +74,7 @@ impl Fleet {
             Command::Token(token) => self.membership_handler().add_token(token)?,
             Command::ProvisionToken(command) => self.membership_handler().add_provision_token(command)?,
             Command::Enrol { cluster, token, key } => self.membership_handler().enrol(cluster, token, *key)?,
-            Command::Attach { cluster, session, presented, uid, incarnation, backend, observing } => {
+            Command::Attach { cluster, session, presented, uid, incarnation, backend, observing, .. } => {
                 self.membership.check_incarnation(cluster, *incarnation)?;
                 self.membership_handler().attach(cluster, *session, *presented, uid, *backend, *observing)?;
             }
