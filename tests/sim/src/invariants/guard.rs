@@ -163,6 +163,8 @@ fn changes<'a>(entry: &Entry, before: &Fleet, after: &'a Fleet, bodies: &Bodies)
             let Some((was, bundle)) = old.get(name).zip(after.bundle(name)) else { continue };
             let Some(mut change) = change((name, bundle), cluster, [was, entries], bodies) else { continue };
             change.after.extend(change.before.intersection(&staying).cloned());
+            // A renamed bundle goes on under its new name.
+            change.after.extend(identities(bodies, bundle.running(cluster).and_then(|(_, own)| own.pair(cluster))));
             change.is_rollback = bundle.spec.home.is_some_and(|home| {
                 let flags = &after.delivery().rules.applications[home.app].deployments.flags;
                 places::clusters_of(flags.get(&Flag::Returned)).contains(cluster)

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::state::Fleet;
-use hub_core::state::command::Entry;
+use hub_core::state::command::{Command, Entry};
 use proto_model::Identity;
 use proto_model::delta::ToSpoke;
 use proto_model::suspend::CLUSTER;
@@ -83,7 +83,7 @@ impl Suspended {
     }
 }
 
-/// A restored hub only records what a spoke has, and a replaced cluster has nothing.
+/// A restored hub only records what a spoke has or has lost, and a replaced cluster has nothing.
 fn check_assignments(entry: &Entry, before: &Fleet, after: &Fleet) -> Result<(), String> {
     let recounted = super::recounted(entry);
     for cluster in after.suspensions().keys().filter(|cluster| !recounted.contains(cluster.as_str())) {
@@ -91,9 +91,14 @@ fn check_assignments(entry: &Entry, before: &Fleet, after: &Fleet) -> Result<(),
         if before.clusters().get(cluster).is_none_or(|old| old.incarnation != known.incarnation || old.observing) {
             continue;
         }
+        let is_fresh = entry.commands.iter().any(|command| {
+            after.was_recovered()
+                && matches!(command, Command::Attach { cluster: own, is_fresh: true, .. } if own == cluster)
+        });
         for (name, bundle) in after.bundles().filter(|(name, _)| after.suspension(cluster, name).is_some()) {
             let released = |fleet: &Fleet| fleet.bundle(name)?.released(known.number);
-            if before.bundle(name).is_some() && released(before) != bundle.released(known.number) {
+            let is_lost = is_fresh && bundle.entries.values().all(|entries| !entries.is_sent_to(known.number));
+            if before.bundle(name).is_some() && released(before) != bundle.released(known.number) && !is_lost {
                 return Err(format!("{name} was reassigned in {cluster}, where it is suspended"));
             }
         }

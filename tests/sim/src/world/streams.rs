@@ -7,7 +7,8 @@ use hub_core::state::SessionId;
 use hub_core::state::command::Command;
 use hub_core::sync::admission::{self, Denied, MacVerifier};
 use hub_core::sync::session::{Item, Session, SessionEvent, Target, remaining_suspensions};
-use proto_model::delta::{Hello, Recount, Refusal, ToHub, ToSpoke, reports_digest};
+use hub_core::sync::strays;
+use proto_model::delta::{Hello, Recount, Refusal, Strays, ToHub, ToSpoke, reports_digest};
 use proto_model::{Digest, Fence, Report};
 
 use super::World;
@@ -31,12 +32,14 @@ pub(super) struct HubStream {
     pub(super) pending_recounts: usize,
     /// Whether the Left command has been proposed.
     pub(super) has_proposed_left: bool,
+    /// By bundle: the lists of objects without an entry that have not been proposed yet.
+    strays: BTreeMap<String, Strays>,
     pub(super) state: Stage,
 }
 
 #[derive(Debug)]
 pub(super) enum Stage {
-    /// The Attach command, or the spoke's mode, is not yet committed.
+    /// The Attach command is not yet committed.
     Attaching(Box<Hello>),
     Open(Box<Session>),
 }
@@ -103,12 +106,15 @@ impl World {
                 self.log(|| format!("hub: ends the stream of {cluster}: {reason}"));
                 self.hub_closes(stream);
             }
+            Some(SessionEvent::Strays(strays)) => {
+                let served = self.hub.node_mut(replica).and_then(|node| node.streams.get_mut(&stream));
+                served.into_iter().for_each(|served| drop(served.strays.insert(strays.bundle.clone(), strays.clone())));
+            }
             Some(SessionEvent::ResyncItem(recount)) => self.receive_recount(stream, recount),
             Some(SessionEvent::ResyncComplete(suspensions)) => self.finish_recount(stream, suspensions),
             Some(
                 SessionEvent::Acked(_)
                 | SessionEvent::Fields(_)
-                | SessionEvent::Strays(_)
                 | SessionEvent::ClusterError(_)
                 | SessionEvent::Profile(_)
                 | SessionEvent::Renew(_)
@@ -163,6 +169,7 @@ impl World {
             recounts: Vec::new(),
             pending_recounts: 0,
             has_proposed_left: false,
+            strays: BTreeMap::new(),
             state: Stage::Attaching(Box::new(hello)),
         };
         if let Some(node) = self.hub.node_mut(replica) {
@@ -327,6 +334,7 @@ impl World {
         let replica = self.replica_of(stream);
         let now = self.hub_unix_millis(replica);
         self.propose_left_if_empty(stream);
+        self.propose_strays(stream);
         while self.unread_messages(stream) < WINDOW {
             let Some(node) = self.hub.node_mut(replica) else { return };
             let Some(served) = node.streams.get_mut(&stream) else { return };
@@ -358,6 +366,21 @@ impl World {
             };
             self.check_invariants(&Occurrence::HubSent { cluster: &cluster, stream, message: &message });
             self.send_to_spoke(stream, message);
+        }
+    }
+
+    /// Like the server, it keeps a list until the log can take it.
+    fn propose_strays(&mut self, stream: u64) {
+        let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
+        let Some(served) = node.streams.get_mut(&stream) else { return };
+        let mut findings = Vec::new();
+        served.strays.retain(|_, list| {
+            let finding = strays::finding_of(&node.fleet, &served.cluster, list);
+            finding.map(|finding| findings.push((finding, strays::object_list(list)))).is_none()
+        });
+        for (finding, objects) in findings {
+            self.bodies.add(objects);
+            self.submit_command(stream, Command::Restore(finding), false);
         }
     }
 
