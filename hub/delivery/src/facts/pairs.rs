@@ -95,13 +95,18 @@ impl Pairs {
 
     /// Those of the clusters whose variant is stored apart.
     pub(crate) fn with_own_variant(&self, among: &Clusters) -> Clusters {
-        among.iter().take_while(|_| !self.sole.is_empty()).filter(|cluster| self.sole.contains_key(cluster)).collect()
+        if self.sole.is_empty() {
+            return Clusters::new();
+        }
+        among.iter().filter(|cluster| self.sole.contains_key(cluster)).collect()
     }
 
     /// Those of the clusters that have another table in `other`.
     pub(crate) fn with_other_table(&self, other: &Self, among: &Clusters) -> Clusters {
-        let among = among.iter().take_while(|_| !self.tables.ptr_eq(&other.tables));
-        among.filter(|cluster| self.tables.get(cluster) != other.tables.get(cluster)).collect()
+        if self.tables.ptr_eq(&other.tables) {
+            return Clusters::new();
+        }
+        among.iter().filter(|cluster| self.tables.get(cluster) != other.tables.get(cluster)).collect()
     }
 
     /// Gives the places what their clusters have in `other`.

@@ -105,8 +105,11 @@ impl Delivery {
 
     /// An object that is dropped before its handover has finished is deleted under the entry that still holds it.
     fn permit_former_holders(&mut self, scene: Scene<'_>, step: &Step, own_name: &String) {
+        if step.removals.objects.is_empty() {
+            return;
+        }
         let cluster = step.cluster;
-        for (id, bundle) in scene.delivery.bundles.iter().filter(|_| !step.removals.objects.is_empty()) {
+        for (id, bundle) in &scene.delivery.bundles {
             for (name, entries) in bundle.entries.iter().filter(|(name, _)| *name != own_name) {
                 let is_unfinished = entries.is_sent_to(cluster) && !entries.has_pruned(cluster);
                 let has_held = || match *id == step.bundle {

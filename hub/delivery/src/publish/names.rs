@@ -78,8 +78,10 @@ impl Naming<'_> {
         let predecessors = Vec::from_iter(goals.replaces.iter().filter_map(|former| current(former)));
         let renamed = if let [only] = predecessors[..] { Some(only) } else { None };
         // The successor of a bundle whose removal has begun is a new bundle.
-        let mut departing = gone.values().filter(|former| renamed.is_none() && former.spec.is_declared);
-        if let Some(former) = departing.find(|former| share_objects(self.library, &former.wanted, &goals.wanted)) {
+        let mut departing = gone.values().filter(|former| former.spec.is_declared);
+        if renamed.is_none()
+            && let Some(former) = departing.find(|former| share_objects(self.library, &former.wanted, &goals.wanted))
+        {
             return Err(Defect::Renamed { bundle: name.into(), former: former.spec.name.clone() });
         }
         if let Some(user) = delivery.names.get(name).filter(|user| ![known, renamed].contains(&Some(**user)))

@@ -220,9 +220,10 @@ impl Invariant for GuardHolds {
             Occurrence::TimeConfirmed { unix_millis } => self.now.set_hour(unix_millis / 3_600_000),
             Occurrence::SpokeSent { cluster, message: ToHub::Report(report) } => {
                 let key = ((*cluster).to_owned(), report.bundle.clone());
-                match report.variant.filter(|_| (report.sync, report.health) == (Sync::Applied, Health::Healthy)) {
-                    Some(variant) => _ = self.healthy.insert(key, variant),
-                    None => _ = self.healthy.remove(&key),
+                if let (Some(variant), Sync::Applied, Health::Healthy) = (report.variant, report.sync, report.health) {
+                    self.healthy.insert(key, variant);
+                } else {
+                    self.healthy.remove(&key);
                 }
             }
             Occurrence::BackedUp => self.backup = self.now.clone(),
